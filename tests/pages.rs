@@ -25,7 +25,7 @@ use hutong_core::partition::Partition;
 use hutong_core::replica::Members;
 use hutong_core::replica::vote::{VOTE_FILE_BYTES, Vote, VoteFile};
 use hutong_core::shard::log::checkpoint::{Checkpoint, decode};
-use hutong_core::shard::log::marker::{add_term, given_up, marker};
+use hutong_core::shard::log::in_progress::{add_term, discarded, in_progress_file};
 use hutong_core::shard::peers::kinds::RequestKind;
 use hutong_node::data_dir::{DataDir, DirFacts, segment_of_name, segment_path};
 use hutong_node::data_dir::{group_dirs, known_nodes};
@@ -226,13 +226,13 @@ fn a_checkpoint_is_as_drawn() {
     assert!(decode(&bytes).is_ok());
     let first = [bytes[body], bytes[body + 12], bytes[body + 20]];
     assert_eq!(first, [1, 1, 45], "the tag and length of partitions, their count, and a key");
-    let mut marker = marker(GROUP, Some(LogIndex(46)));
-    add_term(&mut marker, Term(7));
+    let mut in_progress_file = in_progress_file(GROUP, Some(LogIndex(46)));
+    add_term(&mut in_progress_file, Term(7));
     let drawing = Drawing::find("\"HTFM\"");
-    drawing.compare(&marker, &[("group", 3), ("discarded", 46), ("term", 7)]);
-    assert_eq!(drawing.end(), marker.len() as u64);
+    drawing.compare(&in_progress_file, &[("group", 3), ("discarded", 46), ("term", 7)]);
+    assert_eq!(drawing.end(), in_progress_file.len() as u64);
     let old = number_behind("In-progress files of earlier releases end at byte ") as usize;
-    assert_eq!(given_up(&marker[..old]), None);
+    assert_eq!(discarded(&in_progress_file[..old]), None);
 }
 
 /// Builds bytes from the drawing alone. The code must read them as a partition, and write the same

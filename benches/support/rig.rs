@@ -251,7 +251,7 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
         retention_interval: RETENTION_INTERVAL,
         journal_bytes: u64::MAX,
         compaction_keys: 1000,
-        step_items: hutong_protocol::limits::STEP_ITEMS,
+        slice_items: hutong_protocol::limits::SLICE_ITEMS,
         bucket: Default::default(),
         first_settings: Default::default(),
         producer_epoch_max: PRODUCER_EPOCH_MAX,

@@ -187,11 +187,11 @@ fn valid_journal(numbers: &mut Numbers<'_>) -> (Disk, Vec<Seen>) {
         }
         journal.append(stamp, &[run], |into| into.fill(index as u8));
         while let Some(output) = journal.poll_output() {
-            if let JournalOutput::Write { write, segment, at, page } = output {
+            if let JournalOutput::Write { write, segment, at, buffer } = output {
                 let position = segment.0 * SEGMENT_BYTES + at;
-                disk.write(position, page.bytes());
+                disk.write(position, buffer.bytes());
                 in_flight.push(write);
-                written.extend(entries_of(page.bytes(), Position(position)));
+                written.extend(entries_of(buffer.bytes(), Position(position)));
             }
         }
         // Writes complete in any order, and some not at all.
@@ -204,11 +204,11 @@ fn valid_journal(numbers: &mut Numbers<'_>) -> (Disk, Vec<Seen>) {
 }
 
 /// The entries of one write. Those that waited for an earlier write stand in it together.
-fn entries_of(page: &[u8], start: Position) -> Vec<Seen> {
+fn entries_of(buffer: &[u8], start: Position) -> Vec<Seen> {
     let mut entries = Vec::new();
-    let mut rest = page;
+    let mut rest = buffer;
     while !rest.is_empty() {
-        let position = Position(start.0 + (page.len() - rest.len()) as u64);
+        let position = Position(start.0 + (buffer.len() - rest.len()) as u64);
         let Some(entry) = Entry::read(rest, position) else {
             let zeros = entries.is_empty() && rest.iter().all(|byte| *byte == 0);
             assert!(zeros, "zeros begin the unused rest of a segment");

@@ -83,7 +83,7 @@ impl Led {
 
 impl Replica {
     /// Whether the replica is still being filled: it is a learner, or needs a snapshot.
-    pub fn is_filling(&self) -> bool {
+    pub fn is_installing(&self) -> bool {
         !self.votes || self.snapshot.is_some()
     }
 }

@@ -21,12 +21,12 @@ use crate::units::Units;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
 /// The size of an arena. A larger buffer gets a mapping of its own.
-pub const REGION_BYTES: usize = 32 << 20;
+pub const ARENA_BYTES: usize = 32 << 20;
 /// A buffer takes a multiple of this many bytes.
 const UNIT_BYTES: usize = ENTRY_ALIGN_BYTES;
 const UNITS_PER_PAGE: usize = HUGE_PAGE_BYTES / UNIT_BYTES;
 /// The number of huge pages in an arena.
-const PAGES: usize = REGION_BYTES / HUGE_PAGE_BYTES;
+const PAGES: usize = ARENA_BYTES / HUGE_PAGE_BYTES;
 /// After how many calls of [`release_idle_memory`] an unused page goes back to the system.
 const IDLE_LOOKS: u8 = 10;
 /// How many idle huge pages one call of `release_idle_memory` gives back to the system, at most.
@@ -39,12 +39,12 @@ const SURPLUS_PAGES_MAX: usize = 128;
 const GAPS_DIVISOR: usize = 8;
 
 thread_local! {
-    static POOL: RefCell<Pool> = const { RefCell::new(Pool { regions: Vec::new(), reserved: 0 }) };
+    static POOL: RefCell<Pool> = const { RefCell::new(Pool { arenas: Vec::new(), reserved: 0 }) };
 }
 
 /// The arenas of one thread.
 struct Pool {
-    regions: Vec<Rc<Region>>,
+    arenas: Vec<Rc<Arena>>,
     /// How many arenas the thread expects to need for its journal cache.
     reserved: usize,
 }
@@ -52,62 +52,62 @@ struct Pool {
 impl Pool {
     /// How many arenas the pool keeps even if they are unused for a moment: those reserved for the
     /// journal cache, and two for other buffers.
-    fn regions_kept(&self) -> usize {
+    fn arenas_kept(&self) -> usize {
         if self.reserved == 0 { 0 } else { self.reserved + 2 }
     }
 
     /// How many huge pages are backed by physical memory.
     fn resident_pages(&self) -> usize {
-        let resident = |region: &Rc<Region>| {
-            region.state.borrow().looks_left.iter().filter(|looks| **looks > 0).count()
+        let resident = |arena: &Rc<Arena>| {
+            arena.state.borrow().looks_left.iter().filter(|looks| **looks > 0).count()
         };
-        self.regions.iter().map(resident).sum()
+        self.arenas.iter().map(resident).sum()
     }
 
     /// Removes an arena that has drained. Otherwise removes the last unused arena, unless it is the
     /// only unused one or the pool expects to need it. Returns whether one was removed.
     fn remove_unused(&mut self) -> bool {
-        let is_drained = |region: &Rc<Region>| region.is_draining.get() && region.is_unused();
-        if let Some(at) = self.regions.iter().position(is_drained) {
-            self.regions.remove(at);
+        let is_drained = |arena: &Rc<Arena>| arena.is_draining.get() && arena.is_unused();
+        if let Some(at) = self.arenas.iter().position(is_drained) {
+            self.arenas.remove(at);
             return true;
         }
-        if self.regions.len() <= self.regions_kept() {
+        if self.arenas.len() <= self.arenas_kept() {
             return false;
         }
-        let mut unused = (0..self.regions.len()).rev().filter(|at| self.regions[*at].is_unused());
+        let mut unused = (0..self.arenas.len()).rev().filter(|at| self.arenas[*at].is_unused());
         let (Some(last), Some(_)) = (unused.next(), unused.next()) else { return false };
-        self.regions.remove(last);
+        self.arenas.remove(last);
         true
     }
 }
 
 /// An arena: a mapping of memory that is divided into units for buffers.
-struct Region {
+struct Arena {
     memory: AlignedMemory,
-    state: RefCell<RegionState>,
+    state: RefCell<ArenaState>,
     is_draining: Cell<bool>,
 }
 
-struct RegionState {
+struct ArenaState {
     units: Units,
     /// For each huge page, how many more calls of `release_idle_memory` must find it unused before
     /// it goes back to the system. At 0 the page takes no memory.
     looks_left: [u8; PAGES],
 }
 
-impl RegionState {
+impl ArenaState {
     /// Whether no buffer has a part of this huge page.
     fn is_free(&self, page: usize) -> bool {
         self.units.are_free(page * UNITS_PER_PAGE..(page + 1) * UNITS_PER_PAGE)
     }
 }
 
-impl Region {
-    fn new(memory: AlignedMemory, looks_left: u8) -> Rc<Region> {
-        let units = Units::new(REGION_BYTES / UNIT_BYTES);
-        let state = RefCell::new(RegionState { units, looks_left: [looks_left; PAGES] });
-        Rc::new(Region { memory, state, is_draining: Cell::new(false) })
+impl Arena {
+    fn new(memory: AlignedMemory, looks_left: u8) -> Rc<Arena> {
+        let units = Units::new(ARENA_BYTES / UNIT_BYTES);
+        let state = RefCell::new(ArenaState { units, looks_left: [looks_left; PAGES] });
+        Rc::new(Arena { memory, state, is_draining: Cell::new(false) })
     }
 
     fn is_unused(&self) -> bool {
@@ -119,12 +119,12 @@ impl Region {
         let mut state = self.state.borrow_mut();
         let at = state.units.take(units)?;
         state.looks_left[at / UNITS_PER_PAGE..=(at + units - 1) / UNITS_PER_PAGE].fill(IDLE_LOOKS);
-        Some(DiskBuffer { region: self.clone(), at: at as u32, units: units as u32, len })
+        Some(DiskBuffer { arena: self.clone(), at: at as u32, units: units as u32, len })
     }
 
     /// Gives a huge page back to the system, if no buffer has a part of it. Returns whether that
     /// has freed memory.
-    fn release(&self, state: &mut RegionState, page: usize) -> bool {
+    fn release(&self, state: &mut ArenaState, page: usize) -> bool {
         let frees = state.looks_left[page] > 0 && state.is_free(page);
         if frees {
             // SAFETY: the page is free, so no buffer and no operation has a part of it.
@@ -137,46 +137,46 @@ impl Region {
 
 /// An arena whose pages are already faulted in. One thread prepares it for the pool of another,
 /// since the first use of a page can take a millisecond.
-pub struct ReadyRegion(AlignedMemory);
+pub struct ReadyArena(AlignedMemory);
 
-impl std::fmt::Debug for ReadyRegion {
+impl std::fmt::Debug for ReadyArena {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.write_str("ReadyRegion")
+        out.write_str("ReadyArena")
     }
 }
 
-impl ReadyRegion {
-    /// Takes [`REGION_BYTES`] from the system. `None` if the system refuses them.
-    pub fn new() -> Option<ReadyRegion> {
-        let mut memory = AlignedMemory::try_huge(REGION_BYTES)?;
+impl ReadyArena {
+    /// Takes [`ARENA_BYTES`] from the system. `None` if the system refuses them.
+    pub fn new() -> Option<ReadyArena> {
+        let mut memory = AlignedMemory::try_huge(ARENA_BYTES)?;
         memory.touch();
-        Some(ReadyRegion(memory))
+        Some(ReadyArena(memory))
     }
 
     /// Adds the arena to this thread's pool.
     pub fn add_to_pool(self) {
-        POOL.with_borrow_mut(|pool| pool.regions.push(Region::new(self.0, IDLE_LOOKS)));
+        POOL.with_borrow_mut(|pool| pool.arenas.push(Arena::new(self.0, IDLE_LOOKS)));
     }
 }
 
 /// Says how many arenas this thread expects to need for its journal cache. They stay in the pool
 /// while old entries are freed and new ones take their place.
-pub fn reserve_regions(count: usize) {
+pub fn reserve_arenas(count: usize) {
     POOL.with_borrow_mut(|pool| pool.reserved = count);
 }
 
 /// Marks the arenas as draining that neither the [reserved](reserve_regions) memory nor the buffers
 /// in use need. The owner of a long-lived buffer must then replace it if it
 /// [drains](DiskBuffer::is_draining).
-pub fn drain_surplus_regions() {
+pub fn drain_surplus_arenas() {
     POOL.with_borrow(|pool| {
-        let in_use = |region: &Rc<Region>| region.state.borrow().units.in_use();
-        let bytes = pool.regions.iter().map(in_use).sum::<usize>() * UNIT_BYTES;
-        let kept = (bytes + bytes / GAPS_DIVISOR).div_ceil(REGION_BYTES).max(pool.regions_kept());
-        let mut regions = Vec::from_iter(&pool.regions);
-        regions.sort_by_key(|region| Reverse(in_use(region)));
-        for (rank, region) in regions.into_iter().enumerate() {
-            region.is_draining.set(rank >= kept.max(1));
+        let in_use = |arena: &Rc<Arena>| arena.state.borrow().units.in_use();
+        let bytes = pool.arenas.iter().map(in_use).sum::<usize>() * UNIT_BYTES;
+        let kept = (bytes + bytes / GAPS_DIVISOR).div_ceil(ARENA_BYTES).max(pool.arenas_kept());
+        let mut arenas = Vec::from_iter(&pool.arenas);
+        arenas.sort_by_key(|arena| Reverse(in_use(arena)));
+        for (rank, arena) in arenas.into_iter().enumerate() {
+            arena.is_draining.set(rank >= kept.max(1));
         }
     });
 }
@@ -192,11 +192,11 @@ pub fn release_surplus() -> bool {
         let mut pages = pool.resident_pages();
         let pages_kept = (pool.reserved + 2) * PAGES;
         let (draining, others): (Vec<_>, Vec<_>) =
-            pool.regions.iter().rev().partition(|region| region.is_draining.get());
-        for region in draining.into_iter().chain(others) {
-            let state = &mut *region.state.borrow_mut();
+            pool.arenas.iter().rev().partition(|arena| arena.is_draining.get());
+        for arena in draining.into_iter().chain(others) {
+            let state = &mut *arena.state.borrow_mut();
             for page in 0..PAGES {
-                if pages > pages_kept && released < SURPLUS_PAGES_MAX && region.release(state, page)
+                if pages > pages_kept && released < SURPLUS_PAGES_MAX && arena.release(state, page)
                 {
                     (pages, released) = (pages - 1, released + 1);
                 }
@@ -212,16 +212,16 @@ pub fn release_idle_memory() {
     let mut released = 0;
     POOL.with_borrow(|pool| {
         // A busy cache keeps its unused pages, so that they are ready when a reader falls behind.
-        let pages_kept = if pool.reserved > 1 { pool.regions_kept() * PAGES } else { 0 };
+        let pages_kept = if pool.reserved > 1 { pool.arenas_kept() * PAGES } else { 0 };
         let released_max = RELEASED_PAGES_MAX.min(pool.resident_pages().saturating_sub(pages_kept));
-        for region in &pool.regions {
-            let state = &mut *region.state.borrow_mut();
+        for arena in &pool.arenas {
+            let state = &mut *arena.state.borrow_mut();
             for page in 0..PAGES {
                 match state.looks_left[page] {
                     0 => {}
                     _ if !state.is_free(page) => state.looks_left[page] = IDLE_LOOKS,
                     1 if released == released_max => {}
-                    1 => released += usize::from(region.release(state, page)),
+                    1 => released += usize::from(arena.release(state, page)),
                     _ => state.looks_left[page] -= 1,
                 }
             }
@@ -231,7 +231,7 @@ pub fn release_idle_memory() {
 
 /// Aligned memory, which belongs to the thread that took it.
 pub struct DiskBuffer {
-    region: Rc<Region>,
+    arena: Rc<Arena>,
     at: u32,
     units: u32,
     len: usize,
@@ -249,41 +249,41 @@ impl DiskBuffer {
     /// # Panics
     /// If the system has no memory.
     pub fn take(bytes: usize) -> DiskBuffer {
-        if bytes > REGION_BYTES {
+        if bytes > ARENA_BYTES {
             return DiskBuffer::of_its_own(bytes);
         }
         let units = bytes.div_ceil(UNIT_BYTES).max(1);
-        POOL.with_borrow_mut(|Pool { regions, .. }| {
+        POOL.with_borrow_mut(|Pool { arenas, .. }| {
             let take_from = |is_draining: bool| {
                 let mut chosen =
-                    regions.iter().filter(|region| region.is_draining.get() == is_draining);
-                chosen.find_map(|region| region.take(units, bytes))
+                    arenas.iter().filter(|arena| arena.is_draining.get() == is_draining);
+                chosen.find_map(|arena| arena.take(units, bytes))
             };
             if let Some(buffer) = take_from(false) {
                 return buffer;
             }
             // Only a draining arena has room, so it is needed after all and stops draining.
             if let Some(buffer) = take_from(true) {
-                buffer.region.is_draining.set(false);
+                buffer.arena.is_draining.set(false);
                 return buffer;
             }
-            let region = Region::new(AlignedMemory::huge(REGION_BYTES), 0);
-            regions.push(region.clone());
-            region.take(units, bytes).expect("a new region holds one buffer of any size")
+            let arena = Arena::new(AlignedMemory::huge(ARENA_BYTES), 0);
+            arenas.push(arena.clone());
+            arena.take(units, bytes).expect("a new region holds one buffer of any size")
         })
     }
 
     /// A buffer that is larger than an arena, in a mapping of its own.
     fn of_its_own(bytes: usize) -> DiskBuffer {
-        let region = Region::new(AlignedMemory::huge(bytes.next_multiple_of(UNIT_BYTES)), 0);
+        let arena = Arena::new(AlignedMemory::huge(bytes.next_multiple_of(UNIT_BYTES)), 0);
         // The arena is used only for this buffer, and is dropped with it.
-        DiskBuffer { region, at: 0, units: 0, len: bytes }
+        DiskBuffer { arena, at: 0, units: 0, len: bytes }
     }
 
     #[inline]
     fn start(&self) -> *mut u8 {
         // SAFETY: the buffer's units are within the arena.
-        unsafe { self.region.memory.as_ptr().add(self.at as usize * UNIT_BYTES) }
+        unsafe { self.arena.memory.as_ptr().add(self.at as usize * UNIT_BYTES) }
     }
 
     /// The content.
@@ -303,7 +303,7 @@ impl DiskBuffer {
     /// Whether the buffer lies in a draining arena, and so keeps that arena from going back to the
     /// system.
     pub fn is_draining(&self) -> bool {
-        self.region.is_draining.get()
+        self.arena.is_draining.get()
     }
 
     /// Keeps the first `len` bytes.
@@ -318,8 +318,8 @@ impl Drop for DiskBuffer {
             return;
         }
         let at = self.at as usize;
-        self.region.state.borrow_mut().units.give_back(at..at + self.units as usize);
-        if self.region.is_unused() {
+        self.arena.state.borrow_mut().units.give_back(at..at + self.units as usize);
+        if self.arena.is_unused() {
             let _ =
                 POOL.try_with(|pool| pool.try_borrow_mut().map(|mut pool| pool.remove_unused()));
         }
@@ -334,8 +334,8 @@ mod tests {
         std::thread::spawn(test).join().unwrap()
     }
 
-    fn regions() -> usize {
-        POOL.with_borrow(|pool| pool.regions.len())
+    fn arenas() -> usize {
+        POOL.with_borrow(|pool| pool.arenas.len())
     }
 
     /// How many bytes of the pool are backed by physical memory.
@@ -348,7 +348,7 @@ mod tests {
         const CACHE_BYTES: usize = 1 << 30;
         for (least, spread) in [(300 << 10, 1), (33 << 10, 64 << 10), (4 << 10, 4 << 20)] {
             own_thread(move || {
-                reserve_regions(CACHE_BYTES / REGION_BYTES);
+                reserve_arenas(CACHE_BYTES / ARENA_BYTES);
                 let (mut cache, mut bytes) = (std::collections::VecDeque::new(), 0);
                 let mut write = |limit: usize, total: usize| {
                     let sizes = (1_usize..).map(|nth| least + nth * 2_654_435_761 % spread);
@@ -362,7 +362,7 @@ mod tests {
                 };
                 write(CACHE_BYTES, 4 * CACHE_BYTES);
                 assert!(resident_bytes() < CACHE_BYTES / 8 * 9, "{}", resident_bytes());
-                reserve_regions(CACHE_BYTES / 4 / REGION_BYTES);
+                reserve_arenas(CACHE_BYTES / 4 / ARENA_BYTES);
                 write(CACHE_BYTES / 4, 16 << 20);
                 while release_surplus() {}
                 assert!(resident_bytes() < CACHE_BYTES / 2, "{}", resident_bytes());
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn small_buffers_that_are_replaced_when_their_regions_drain_keep_no_pages() {
+    fn small_buffers_that_are_replaced_when_their_arenas_drain_keep_no_pages() {
         own_thread(|| {
             // Each pair fills 1 MiB exactly. Otherwise the small buffers would gather in the gaps,
             // instead of spreading over all pages.
@@ -381,48 +381,48 @@ mod tests {
             drop(large);
             while release_surplus() {}
             assert!(resident_bytes() > 500 << 19, "{}", resident_bytes());
-            drain_surplus_regions();
+            drain_surplus_arenas();
             for buffer in small.iter_mut().filter(|buffer| buffer.is_draining()) {
                 *buffer = DiskBuffer::take(4096);
             }
-            assert_eq!(regions(), 1);
+            assert_eq!(arenas(), 1);
         });
     }
 
     #[test]
-    fn a_draining_region_is_used_again_before_a_new_one_is_made() {
+    fn a_draining_arena_is_used_again_before_a_new_one_is_made() {
         own_thread(|| {
-            let pairs = [(); 2].map(|()| [4096, REGION_BYTES - 4096].map(DiskBuffer::take));
+            let pairs = [(); 2].map(|()| [4096, ARENA_BYTES - 4096].map(DiskBuffer::take));
             let small = pairs.map(|[small, _]| small);
-            drain_surplus_regions();
+            drain_surplus_arenas();
             assert_eq!(small.each_ref().map(DiskBuffer::is_draining), [false, true]);
-            let _large = [(); 2].map(|()| DiskBuffer::take(REGION_BYTES - 4096));
-            assert_eq!((regions(), small[1].is_draining()), (2, false));
+            let _large = [(); 2].map(|()| DiskBuffer::take(ARENA_BYTES - 4096));
+            assert_eq!((arenas(), small[1].is_draining()), (2, false));
         });
     }
 
     #[test]
-    fn a_region_from_another_thread_is_used_and_stays_while_it_is_reserved() {
-        let ready = [(); 3].map(|()| ReadyRegion::new().unwrap());
+    fn an_arena_from_another_thread_is_used_and_stays_while_it_is_reserved() {
+        let ready = [(); 3].map(|()| ReadyArena::new().unwrap());
         own_thread(|| {
-            reserve_regions(3);
-            ready.into_iter().for_each(ReadyRegion::add_to_pool);
-            drop([(); 3].map(|()| DiskBuffer::take(REGION_BYTES)));
+            reserve_arenas(3);
+            ready.into_iter().for_each(ReadyArena::add_to_pool);
+            drop([(); 3].map(|()| DiskBuffer::take(ARENA_BYTES)));
             assert!(!release_surplus());
-            assert_eq!((regions(), resident_bytes()), (3, 3 * REGION_BYTES));
-            reserve_regions(0);
+            assert_eq!((arenas(), resident_bytes()), (3, 3 * ARENA_BYTES));
+            reserve_arenas(0);
             assert!(!release_surplus());
-            assert_eq!(regions(), 1);
+            assert_eq!(arenas(), 1);
         });
     }
 
     #[test]
-    fn regions_are_added_and_removed_as_they_are_needed() {
+    fn arenas_are_added_and_removed_as_they_are_needed() {
         own_thread(|| {
             let buffers: Vec<DiskBuffer> = (0..9).map(|_| DiskBuffer::take(8 << 20)).collect();
-            assert_eq!(regions(), 3);
+            assert_eq!(arenas(), 3);
             drop(buffers);
-            assert_eq!(regions(), 1, "one is kept");
+            assert_eq!(arenas(), 1, "one is kept");
         });
     }
 

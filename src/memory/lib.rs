@@ -7,9 +7,9 @@
 //! - `aligned`: zeroed memory that is aligned for O_DIRECT
 //! - `disk_memory`: each thread's pool of recycled buffers, in huge pages if the system has them
 //! - `units`: which parts of one arena of that pool are in use
-//! - `loan`: lets another thread read a thread's buffers
+//! - `borrowed`: lets another thread read a thread's buffers
 
 pub mod aligned;
+pub mod borrowed;
 pub mod disk_memory;
-pub mod loan;
 mod units;

@@ -22,14 +22,14 @@ use hutong_core::shard::boundary::ends::EndsPart;
 use hutong_core::shard::boundary::schemas::RecordChecks;
 use hutong_core::shard::input::{DiskSpace, IoFailure};
 use hutong_core::shard::message::ShardMessage;
-use hutong_core::shard::peers::pulse::Pulse;
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::stats::ShardStats;
 use hutong_core::shard::report::bucket::BucketFacts;
 use hutong_core::shard::report::lag::{OffsetsFrom, OffsetsPart};
 use hutong_core::shard::report::numbers::{ShardNumbers, TransactionNumbers};
-use hutong_core::shard::report::pulse::Surroundings;
 use hutong_core::shard::report::queues::{QueuesFrom, QueuesPart};
 use hutong_core::shard::report::readiness::Readiness;
+use hutong_core::shard::report::stats::Surroundings;
 use hutong_core::shard::report::topics::{TopicsFrom, TopicsPart};
 use hutong_protocol::limits::{SHARD_MAIL_BYTES_FULL, SHARD_MAIL_BYTES_MAX};
 use hutong_protocol::model::ids::{ConnectionId, RaftGroupId, SegmentId, ShardId};
@@ -115,12 +115,12 @@ pub enum Question {
     Queues(QueuesFrom, Wallclock, flume::Sender<QueuesPart>),
     /// See [`Shard::readiness`](hutong_core::shard::Shard::readiness).
     Readiness(flume::Sender<Readiness>),
-    /// See [`Shard::pulse`](hutong_core::shard::Shard::pulse).
-    Pulse(flume::Sender<Pulse>),
+    /// See [`Shard::stats`](hutong_core::shard::Shard::stats).
+    Stats(flume::Sender<ShardStats>),
     /// See [`Shard::bucket_facts`](hutong_core::shard::Shard::bucket_facts).
     Bucket(flume::Sender<Option<BucketFacts>>),
     /// See [`Shard::tell_backup`](hutong_core::shard::Shard::tell_backup).
-    Backup(Visit, flume::Sender<Vec<u8>>),
+    Backup(AdminCall, flume::Sender<Vec<u8>>),
     /// See [`Shard::surroundings`](hutong_core::shard::Shard::surroundings).
     Surroundings(flume::Sender<Option<Surroundings>>),
     /// Ask which records the topic with this name takes.

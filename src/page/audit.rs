@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use super::api::changes;
 use super::form::Form;
-use super::limits::{PAGE_AUDIT_PERIOD, PAGE_AUDIT_REFUSALS_MAX};
+use super::limits::{WEB_UI_AUDIT_PERIOD, WEB_UI_AUDIT_REFUSALS_MAX};
 use hutong_client::records::now_ms;
 use hutong_node::http::Request;
 use hutong_node::metrics::NodeFacts;
@@ -49,7 +49,7 @@ impl Audit {
             let refusals =
                 self.refusals.get_or_insert(Refusals { since: Instant::now(), count: 0 });
             refusals.count += 1;
-            if refusals.count > PAGE_AUDIT_REFUSALS_MAX {
+            if refusals.count > WEB_UI_AUDIT_REFUSALS_MAX {
                 return;
             }
         }
@@ -62,13 +62,13 @@ impl Audit {
     /// Ends a period of refusals once its time is over, and writes one entry that counts the
     /// refusals that weren't logged. Returns whether a period is still running.
     pub fn tidy(&mut self) -> bool {
-        let is_over = |refusals: &mut Refusals| refusals.since.elapsed() >= PAGE_AUDIT_PERIOD;
+        let is_over = |refusals: &mut Refusals| refusals.since.elapsed() >= WEB_UI_AUDIT_PERIOD;
         if let Some(Refusals { count, .. }) = self.refusals.take_if(is_over)
-            && count > PAGE_AUDIT_REFUSALS_MAX
+            && count > WEB_UI_AUDIT_REFUSALS_MAX
         {
             let why = Some("there are too many refusals to list them");
             let any = Attempt { principal: "*".into(), host: "*".into(), action: "change".into() };
-            self.write(any, why, count - PAGE_AUDIT_REFUSALS_MAX);
+            self.write(any, why, count - WEB_UI_AUDIT_REFUSALS_MAX);
         }
         self.refusals.is_some()
     }

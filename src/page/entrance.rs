@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::Value;
 
-use super::limits::PAGE_BROKER_TIMEOUT;
+use super::limits::WEB_UI_BROKER_TIMEOUT;
 use super::problem::{Problem, Result};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{ClientError, Endpoint};
@@ -94,7 +94,7 @@ impl Entrance {
     /// Connects to the cluster and logs in.
     pub fn connect(&self, login: Login) -> Result<Cluster> {
         let login = self.secured(login)?;
-        let connected = Cluster::connect_as(&[self.shard(0)], PAGE_BROKER_TIMEOUT, &login);
+        let connected = Cluster::connect_as(&[self.shard(0)], WEB_UI_BROKER_TIMEOUT, &login);
         let mut cluster = connected.map_err(|error| match error.downcast_ref() {
             Some(ClientError::Refused { why, .. }) if login.mechanism().is_some() => {
                 // Kafka's error code, in brackets at the end, tells a visitor nothing more.

@@ -31,7 +31,7 @@ pub(crate) fn server(config: &Config, entrance: Entrance) -> Option<Server> {
     match wildcard::listen(page.address).and_then(|port| Ok((port.local_addr()?, port))) {
         Ok((address, port)) => {
             tracing::info!("web UI at {scheme}://{address}/");
-            Some(Server::new("page", port, || site::Page::new(page, entrance)))
+            Some(Server::new("page", port, || site::WebUi::new(page, entrance)))
         }
         Err(error) => {
             tracing::warn!(

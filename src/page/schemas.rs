@@ -4,7 +4,7 @@
 use std::cell::{OnceCell, RefCell};
 use std::time::Instant;
 
-use super::limits::PAGE_REGISTRY_TIMEOUT;
+use super::limits::WEB_UI_REGISTRY_TIMEOUT;
 use super::problem::Result;
 use crate::registry::Local;
 use crate::schemas::{Cache, Decoded, Http, Registry, Source, Subjects, named_in};
@@ -70,7 +70,7 @@ impl<'a> Schemas<'a> {
 
     /// Returns `None` in a cluster that has never had a schema.
     pub fn registry(&self) -> Option<Registry<'_>> {
-        self.exists().then(|| Registry::new(self, PAGE_REGISTRY_TIMEOUT))
+        self.exists().then(|| Registry::new(self, WEB_UI_REGISTRY_TIMEOUT))
     }
 
     /// Whether there is a registry, or may be one. Finding that out starts no thread.
@@ -92,7 +92,8 @@ impl<'a> Schemas<'a> {
             Origin::BuiltIn { .. } => &self.own_cache,
             Origin::External { cache, .. } => cache,
         };
-        let inner = crate::schemas::Decoder::new(Registry::new(self, PAGE_REGISTRY_TIMEOUT), cache);
+        let inner =
+            crate::schemas::Decoder::new(Registry::new(self, WEB_UI_REGISTRY_TIMEOUT), cache);
         Decoder { schemas: self, subjects, inner }
     }
 

@@ -5,8 +5,8 @@ use std::time::Instant;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 
 use super::limits::{
-    PAGE_CONNECTION_IDLE, PAGE_IDLE_CLUSTERS_MAX, PAGE_SESSION_IDLE, PAGE_SESSION_LIFETIME,
-    PAGE_SESSIONS_MAX, PAGE_USER_SESSIONS_MAX,
+    WEB_UI_CONNECTION_IDLE, WEB_UI_IDLE_CLUSTERS_MAX, WEB_UI_SESSION_IDLE, WEB_UI_SESSION_LIFETIME,
+    WEB_UI_SESSIONS_MAX, WEB_UI_USER_SESSIONS_MAX,
 };
 use hutong_client::cluster::Cluster;
 use hutong_client::login::Login;
@@ -48,9 +48,9 @@ impl Sessions {
     pub fn open(&mut self, identity: Identity, now: Instant) {
         let is_own = |session: &Session| session.identity.user == identity.user;
         let own: Vec<usize> = (0..self.open.len()).filter(|at| is_own(&self.open[*at])).collect();
-        if own.len() >= PAGE_USER_SESSIONS_MAX {
+        if own.len() >= WEB_UI_USER_SESSIONS_MAX {
             self.open.remove(own[0]);
-        } else if self.open.len() >= PAGE_SESSIONS_MAX {
+        } else if self.open.len() >= WEB_UI_SESSIONS_MAX {
             self.open.remove(0);
         }
         self.open.push(Session { identity, began: now, used: now });
@@ -81,7 +81,7 @@ impl Sessions {
 
     /// Keeps connections for the visitor's next request.
     pub fn keep_cluster(&mut self, identity: &Identity, cluster: Cluster, reloads: u64) {
-        if self.idle.len() >= PAGE_IDLE_CLUSTERS_MAX {
+        if self.idle.len() >= WEB_UI_IDLE_CLUSTERS_MAX {
             self.idle.remove(0);
         }
         let token = identity.token.clone();
@@ -92,9 +92,10 @@ impl Sessions {
     /// left.
     pub fn tidy(&mut self, now: Instant) -> bool {
         self.open.retain(|session| {
-            now - session.used < PAGE_SESSION_IDLE && now - session.began < PAGE_SESSION_LIFETIME
+            now - session.used < WEB_UI_SESSION_IDLE
+                && now - session.began < WEB_UI_SESSION_LIFETIME
         });
-        self.idle.retain(|idle| now - idle.since < PAGE_CONNECTION_IDLE);
+        self.idle.retain(|idle| now - idle.since < WEB_UI_CONNECTION_IDLE);
         !self.open.is_empty() || !self.idle.is_empty()
     }
 }
@@ -113,10 +114,10 @@ mod tests {
         sessions.open(identity("ann", "used"), began);
         sessions.open(identity("ann", "unused"), began);
         let mut now = began;
-        while now < began + PAGE_SESSION_LIFETIME {
+        while now < began + WEB_UI_SESSION_LIFETIME {
             assert!(sessions.find("used", now).is_some());
-            assert_eq!(sessions.open.len(), if now < began + PAGE_SESSION_IDLE { 2 } else { 1 });
-            now += PAGE_SESSION_IDLE / 2;
+            assert_eq!(sessions.open.len(), if now < began + WEB_UI_SESSION_IDLE { 2 } else { 1 });
+            now += WEB_UI_SESSION_IDLE / 2;
         }
         assert!(!sessions.tidy(now));
     }
@@ -125,10 +126,10 @@ mod tests {
     fn sessions_are_bounded_and_one_user_pushes_out_no_other() {
         let (mut sessions, now) = (Sessions::default(), Instant::now());
         sessions.open(identity("ann", "first"), now);
-        let names = || (0..2 * PAGE_SESSIONS_MAX).map(|number| number.to_string());
+        let names = || (0..2 * WEB_UI_SESSIONS_MAX).map(|number| number.to_string());
         names().for_each(|token| sessions.open(identity("bob", &token), now));
         assert!(sessions.find("first", now).is_some());
         names().for_each(|user| sessions.open(identity(&user, &user), now));
-        assert_eq!(sessions.open.len(), PAGE_SESSIONS_MAX);
+        assert_eq!(sessions.open.len(), WEB_UI_SESSIONS_MAX);
     }
 }

@@ -16,17 +16,17 @@ use super::audit::Audit;
 use super::entrance::Entrance;
 use super::form::Form;
 use super::limits::{
-    PAGE_CHANGE_BYTES_MAX, PAGE_CLIENT_TIMEOUT, PAGE_CLIENTS_MAX, PAGE_CONNECTION_IDLE,
-    PAGE_LARGE_CHANGES_MAX, PAGE_LOGIN_CHECKS_MAX,
+    WEB_UI_CHANGE_BYTES_MAX, WEB_UI_CLIENT_TIMEOUT, WEB_UI_CLIENTS_MAX, WEB_UI_CONNECTION_IDLE,
+    WEB_UI_LARGE_CHANGES_MAX, WEB_UI_LOGIN_CHECKS_MAX,
 };
 use super::problem::{Problem, Result};
 use super::schemas::{Origin, Schemas};
 use super::sessions::{Identity, Sessions};
 use hutong_client::login::{Login, random};
-use hutong_node::config::PageConfig;
+use hutong_node::config::WebUiConfig;
 use hutong_node::http::{Call, Jobs, Priority, Refusal, Request, Response, Site, hosts};
 use hutong_node::metrics::Asked;
-use hutong_node::metrics::pulses::Pulses;
+use hutong_node::metrics::node_stats::StatsCollector;
 use hutong_protocol::limits::{HTTP_JOBS_MAX, HTTP_REQUEST_BYTES_MAX};
 use hutong_protocol::security::names::Mechanism;
 use hutong_protocol::security::secret::Secret;
@@ -41,8 +41,8 @@ const SESSION_HEADER: &str = "hutong-session";
 const SNAPSHOT: &str = "/snapshot.json";
 
 /// The state of the web UI that the HTTP server's thread owns.
-pub struct Page {
-    config: PageConfig,
+pub struct WebUi {
+    config: WebUiConfig,
     tls: Option<RefCell<ShardTls>>,
     shared: Arc<Shared>,
     jobs: Jobs,
@@ -56,7 +56,7 @@ struct Shared {
     entrance: Entrance,
     audit: Mutex<Audit>,
     sessions: Mutex<Sessions>,
-    pulses: Mutex<Pulses>,
+    node_stats: Mutex<StatsCollector>,
     metrics: Asked,
     schemas: Origin,
     /// The reason why the web UI allows no changes, or `None` if it allows them.
@@ -64,9 +64,9 @@ struct Shared {
     began: Instant,
 }
 
-impl Page {
+impl WebUi {
     /// Creates the web UI, without any sessions.
-    pub fn new(config: PageConfig, entrance: Entrance) -> Page {
+    pub fn new(config: WebUiConfig, entrance: Entrance) -> WebUi {
         let read_only = match (config.changes, entrance.listener.mechanisms.is_empty()) {
             (Some(false), _) => Some("the node was started with --page-changes=false"),
             (None, true) => Some("without a login, changes need 'hutong serve --page-changes'"),
@@ -81,17 +81,17 @@ impl Page {
             schemas: Origin::new(config.registry.as_ref(), facts),
             entrance,
             sessions: Mutex::default(),
-            pulses: Mutex::default(),
+            node_stats: Mutex::default(),
             read_only,
             began: Instant::now(),
         };
-        Page {
+        WebUi {
             config,
             tls: tls.map(RefCell::new),
             shared: Arc::new(shared),
             jobs: Jobs::new(HTTP_JOBS_MAX, Priority::Low),
-            logins: Jobs::new(PAGE_LOGIN_CHECKS_MAX, Priority::Low),
-            large_changes: Semaphore::new(PAGE_LARGE_CHANGES_MAX),
+            logins: Jobs::new(WEB_UI_LOGIN_CHECKS_MAX, Priority::Low),
+            large_changes: Semaphore::new(WEB_UI_LARGE_CHANGES_MAX),
         }
     }
 
@@ -116,12 +116,12 @@ impl Page {
             Err(refusal) => return refusal.into(),
         };
         let _place = self.large_changes.acquire().await;
-        match call.body(PAGE_CHANGE_BYTES_MAX).await {
+        match call.body(WEB_UI_CHANGE_BYTES_MAX).await {
             Ok(body) => request.body = body,
             Err(Refusal { status: 413, .. }) => {
                 let why = format!(
-                    "the form is larger than {PAGE_CHANGE_BYTES_MAX} bytes, which no topic takes: \
-                     shorten it"
+                    "the form is larger than {WEB_UI_CHANGE_BYTES_MAX} bytes, which no topic \
+                     takes: shorten it"
                 );
                 return Response::error(413, why);
             }
@@ -161,9 +161,9 @@ impl Page {
     }
 }
 
-impl Site for Page {
-    const CLIENTS_MAX: usize = PAGE_CLIENTS_MAX;
-    const CLIENT_TIMEOUT: Duration = PAGE_CLIENT_TIMEOUT;
+impl Site for WebUi {
+    const CLIENTS_MAX: usize = WEB_UI_CLIENTS_MAX;
+    const CLIENT_TIMEOUT: Duration = WEB_UI_CLIENT_TIMEOUT;
     const HEADERS: &'static [(&'static str, &'static str)] = &[
         (
             "content-security-policy",
@@ -177,7 +177,7 @@ impl Site for Page {
     ];
 
     fn bodies_bytes_max(&self) -> usize {
-        PAGE_LARGE_CHANGES_MAX * PAGE_CHANGE_BYTES_MAX
+        WEB_UI_LARGE_CHANGES_MAX * WEB_UI_CHANGE_BYTES_MAX
     }
 
     fn handshake(&self) -> Option<Handshake> {
@@ -197,11 +197,11 @@ impl Site for Page {
         let has_refusals = lock(&self.shared.audit).tidy();
         // The HTTP server's thread must not block on the lock of the nodes' cached metrics, whose
         // holder may be waiting for other nodes.
-        let Ok(mut pulses) = self.shared.pulses.try_lock() else { return true };
-        if pulses.at.is_some_and(|at| at.elapsed() >= PAGE_CONNECTION_IDLE) {
-            *pulses = Pulses::default();
+        let Ok(mut node_stats) = self.shared.node_stats.try_lock() else { return true };
+        if node_stats.at.is_some_and(|at| at.elapsed() >= WEB_UI_CONNECTION_IDLE) {
+            *node_stats = StatsCollector::default();
         }
-        has_sessions || has_refusals || pulses.at.is_some()
+        has_sessions || has_refusals || node_stats.at.is_some()
     }
 }
 
@@ -305,12 +305,12 @@ impl Shared {
     /// Runs a handler on connections of this visitor.
     fn ask(&self, identity: &Identity, handler: Handler, form: &Form) -> Result<Value> {
         let facts = &self.entrance.facts;
-        let pulses = || lock(&self.pulses).now(facts);
+        let node_stats = || lock(&self.node_stats).now(facts);
         let (reloads, _) = self.entrance.facts.security.tls.reloads();
         let kept = || lock(&self.sessions).take_cluster(identity, reloads);
         let connect = || kept().map_or_else(|| self.entrance.connect(identity.login.clone()), Ok);
         let schemas = Schemas::new(&self.schemas, &connect);
-        let visit = |cluster| Visitor::new(cluster, facts, &pulses, &schemas, self.began);
+        let visit = |cluster| Visitor::new(cluster, facts, &node_stats, &schemas, self.began);
         // The broker closes a connection whose user was deleted. A new login then tells why.
         let visitor = match kept().map(visit) {
             Some(Ok(visitor)) => Ok(visitor),

@@ -282,7 +282,7 @@ pub const FILE_PART_BYTES_MAX: usize = 1 << 20;
 /// How many answers with parts of files a shard prepares for backups at a time.
 pub const FILE_PARTS_IN_FLIGHT_MAX: usize = 2;
 /// The longest time for which one request of a backup keeps transactions from ending.
-pub const CUT_HOLD_MS_MAX: u32 = 5000;
+pub const BACKUP_HOLD_MS_MAX: u32 = 5000;
 
 /// How many groups a data directory may have.
 pub const GROUPS_MAX: u32 = 1024;
@@ -371,11 +371,11 @@ pub const CONFIGURED_GROUPS_MAX: usize = 10_000;
 pub const PROMOTED_TOPICS_MAX: usize = 100_000;
 
 /// How many ACLs and quotas a cluster remembers as copied by mirrors.
-pub const MIRROR_RECEIPTS_MAX: usize = 2 * ACLS_MAX;
+pub const MIRROR_FINGERPRINTS_MAX: usize = 2 * ACLS_MAX;
 
 /// The largest state of a queue that a mirror copies, which is about 100,000 ranges of unfinished
 /// records. Of a larger one it only copies the start offset.
-pub const QUEUE_IMAGE_BYTES_MAX: usize = 3 << 20;
+pub const QUEUE_STATE_SNAPSHOT_BYTES_MAX: usize = 3 << 20;
 
 /// How many share groups a cluster may have.
 pub const SHARE_GROUPS_MAX: usize = 10_000;
@@ -412,10 +412,10 @@ pub const QUEUE_UNFINISHED_MAX: u64 = 100_000;
 
 /// How many stretches of delayed records a queue may have for one priority. Beyond that, new
 /// records aren't read.
-pub const QUEUE_STRETCHES_MAX: usize = 70_000;
+pub const QUEUE_DELAYED_RANGES_MAX: usize = 70_000;
 
 /// How many bytes of a partition one stretch of delayed records covers, while there are few.
-pub const QUEUE_STRETCH_BYTES: usize = 256 << 10;
+pub const QUEUE_DELAYED_RANGE_BYTES: usize = 256 << 10;
 
 /// How many ranges of unfinished records all queues of a Raft group may have, and how many
 /// stretches. Beyond that, a queue that has any of them takes no new records.
@@ -426,8 +426,8 @@ pub const QUEUE_PLACES_MAX: usize = 250_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueBounds {
     pub unfinished: u64,
-    pub stretches: usize,
-    pub stretch_bytes: usize,
+    pub delayed_ranges: usize,
+    pub delayed_range_bytes: usize,
     pub places: usize,
 }
 
@@ -446,7 +446,7 @@ pub const METRICS_OFFSETS_MAX: usize = 10_000;
 
 /// How many partitions, blocks, groups or queues one step of a shard's background work goes
 /// through.
-pub const STEP_ITEMS: usize = 2048;
+pub const SLICE_ITEMS: usize = 2048;
 
 /// How many consumer groups and offsets, or ends of partitions, a shard reports to the metrics
 /// between two turns.
@@ -647,8 +647,8 @@ impl MemorySizes {
         peer_unsent: PEER_UNSENT_BYTES_MAX,
         queues: QueueBounds {
             unfinished: QUEUE_UNFINISHED_MAX,
-            stretches: QUEUE_STRETCHES_MAX,
-            stretch_bytes: QUEUE_STRETCH_BYTES,
+            delayed_ranges: QUEUE_DELAYED_RANGES_MAX,
+            delayed_range_bytes: QUEUE_DELAYED_RANGE_BYTES,
             places: QUEUE_PLACES_MAX,
         },
         packs: PackSizes { pack: 32 << 20, block: 256 << 10, index_lines: 4096, cache: 64 << 20 },
@@ -697,17 +697,17 @@ pub const PINS_MAX: usize = 64;
 
 /// A young journal keeps this much space ahead of its end, besides as much as it has written. That
 /// is the reserve for a full disk, and an entry of the usual size.
-pub const YOUNG_AHEAD_BYTES: u64 = 9 << 20;
+pub const SMALL_JOURNAL_AHEAD_BYTES: u64 = 9 << 20;
 
 /// A new data directory needs this much disk space for each journal.
 pub const JOURNAL_DISK_BYTES_MIN: u64 = 64 << 20;
 
 /// A young journal grows by multiples of this.
-pub const YOUNG_STEP_BYTES: u64 = 5 << 20;
+pub const SMALL_JOURNAL_STEP_BYTES: u64 = 5 << 20;
 
 /// The most that a young journal grows at once. Entries may have to wait until that much is filled
 /// with zeros.
-pub const YOUNG_STEP_BYTES_MAX: u64 = 4 * YOUNG_STEP_BYTES;
+pub const SMALL_JOURNAL_STEP_BYTES_MAX: u64 = 4 * SMALL_JOURNAL_STEP_BYTES;
 
 // An executor on epoll.
 
@@ -823,7 +823,7 @@ const _: () = {
     assert!(window < PEER_UNSENT_BYTES_MAX as u64 && window < PEER_QUEUE_BYTES_MAX as u64);
     assert!(READ_CHUNK_BYTES.is_multiple_of(ENTRY_ALIGN_BYTES));
     assert!(SMALL_FRAME_BYTES_MAX <= FRAME_BYTES_MAX);
-    assert!(QUEUE_IMAGE_BYTES_MAX + SMALL_FRAME_BYTES_MAX <= PARTITIONS_FRAME_BYTES_MAX);
+    assert!(QUEUE_STATE_SNAPSHOT_BYTES_MAX + SMALL_FRAME_BYTES_MAX <= PARTITIONS_FRAME_BYTES_MAX);
     assert!(PARTITIONS_FRAME_BYTES_MAX <= FRAME_BYTES_MAX);
     assert!(PARTITIONS_FRAME_BYTES_MAX / FETCHED_PARTITION_BYTES < LONG_POLL_PARTITIONS_MAX);
     assert!(PARTITIONS_FRAME_BYTES_MAX / FETCHED_PARTITION_BYTES < FETCH_SESSION_PARTITIONS_MAX);

@@ -251,7 +251,7 @@ fn the_folder_of_an_added_group_is_missed_without_copies_of_votes() {
 }
 
 #[test]
-fn a_node_of_a_cluster_is_filled_again_without_any_of_its_folders() {
+fn a_node_of_a_cluster_installs_snapshots_without_any_of_its_folders() {
     let mut nodes = Nodes::start(3, &[]);
     let all = nodes.bootstrap();
     create_topic(&all, "t", 3);

@@ -30,7 +30,7 @@ fn dialer(tls: Option<ClientTls>) -> Dialer {
     })
 }
 
-fn visit(node: &Broker, tls: Option<ClientTls>) -> anyhow::Result<NodeConnection> {
+fn connect_as_admin(node: &Broker, tls: Option<ClientTls>) -> anyhow::Result<NodeConnection> {
     NodeConnection::open_by(&dialer(tls), "127.0.0.1", node.port(), "", PATIENCE)
 }
 
@@ -78,8 +78,8 @@ fn a_running_cluster_turns_tls_on_node_by_node() {
             peer_flags(&ca, &own).chunks(2).for_each(|flag| node.set_flag(flag[0], flag[1]));
             node.set_flag("--peer-security", step);
             node.restart();
-            assert_eq!(visit(node, None).is_ok(), step == "accept");
-            visit(node, Some(ca.client(Some(&own)).as_node())).unwrap();
+            assert_eq!(connect_as_admin(node, None).is_ok(), step == "accept");
+            connect_as_admin(node, Some(ca.client(Some(&own)).as_node())).unwrap();
         }
     }
     assert_kept(&nodes, written);
@@ -127,11 +127,13 @@ fn damaged_nodes_repair_each_other_and_answer_no_stranger() {
     let waits = &mut nodes.all[0];
     waits.spawn();
     waits.wait_for_line("this node takes part in nothing before", PATIENCE);
-    visit(waits, Some(ca.client(Some(&own)).as_node())).unwrap();
-    assert!(visit(waits, None).is_err());
-    assert!(visit(waits, Some(ca.client(None))).is_err());
-    assert!(visit(waits, Some(ca.client(None).as_node())).is_err());
-    assert!(visit(waits, Some(ca.client(Some(&other.issue("foreign"))).as_node())).is_err());
+    connect_as_admin(waits, Some(ca.client(Some(&own)).as_node())).unwrap();
+    assert!(connect_as_admin(waits, None).is_err());
+    assert!(connect_as_admin(waits, Some(ca.client(None))).is_err());
+    assert!(connect_as_admin(waits, Some(ca.client(None).as_node())).is_err());
+    assert!(
+        connect_as_admin(waits, Some(ca.client(Some(&other.issue("foreign"))).as_node())).is_err()
+    );
 
     nodes.all[1].restart();
     nodes.all.iter().for_each(|node| node.wait_for_line("are whole again", PATIENCE));
@@ -163,7 +165,7 @@ fn a_node_that_has_seen_acls_starts_only_if_it_requires_certificates() {
     node.restart();
     switch_and_kill(node, "disable");
     node.restart();
-    visit(node, None).unwrap();
+    connect_as_admin(node, None).unwrap();
 }
 
 #[test]
@@ -185,12 +187,15 @@ fn the_certificate_of_a_client_never_makes_a_node() {
     let nodes = Nodes::start(2, &trusting(clients.path()));
     let (node, client) = (&nodes.all[1], ca.client(Some(&alice)));
     connect(node, &client).unwrap();
-    assert_refused(visit(node, Some(client.as_node())), "refuses this side's certificate");
-    assert_refused(visit(node, None), "it expects TLS");
+    assert_refused(
+        connect_as_admin(node, Some(client.as_node())),
+        "refuses this side's certificate",
+    );
+    assert_refused(connect_as_admin(node, None), "it expects TLS");
 
     // The hello of the other node counts on a node's connection, and not on a client's.
     let as_node = ca.client(Some(&own)).as_node();
-    let hello: Hello = visit(&nodes.all[0], Some(as_node.clone())).unwrap().hello;
+    let hello: Hello = connect_as_admin(&nodes.all[0], Some(as_node.clone())).unwrap().hello;
     assert_eq!(hello.node, NodeId(1));
     let greet = |tls| {
         let dialer = dialer(Some(tls));
@@ -214,8 +219,11 @@ fn neither_a_ticket_nor_a_hello_gets_the_place_of_a_node() {
     let node = Broker::start(1, &[&ssl_flags(&own)[..], &peer_flags(&ca, &own), &limit].concat());
     let with_ticket = ca.client(None);
     let _takes_the_place = connect(&node, &with_ticket).unwrap();
-    assert!(visit(&node, Some(ca.client(None))).is_err());
+    assert!(connect_as_admin(&node, Some(ca.client(None))).is_err());
     node.wait_for_line("turned a client away", PATIENCE);
-    assert_refused(visit(&node, Some(with_ticket.as_node())), "requires a client certificate");
-    visit(&node, Some(ca.client(Some(&own)).as_node())).unwrap();
+    assert_refused(
+        connect_as_admin(&node, Some(with_ticket.as_node())),
+        "requires a client certificate",
+    );
+    connect_as_admin(&node, Some(ca.client(Some(&own)).as_node())).unwrap();
 }

@@ -199,7 +199,7 @@ fn opened(connection: ConnectionId) -> Input {
 pub fn bytes_of(parts: &[ResponseSlice]) -> Vec<u8> {
     let slices = parts.iter().map(|part| match part {
         ResponseSlice::Bytes(bytes) => &bytes[..],
-        ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],
+        ResponseSlice::Buffer { buffer, start, end } => &buffer.bytes()[*start..*end],
     });
     slices.collect::<Vec<_>>().concat()
 }

@@ -11,7 +11,7 @@ use crate::cli::output::{human_bytes, plural, print, table};
 use hutong_client::cluster::Cluster as Client;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::{Layout, NodeState};
-use hutong_core::shard::peers::visit::{Change, Visit};
+use hutong_core::shard::peers::admin_call::{AdminCall, Change};
 use hutong_core::shard::peers::wire::{self, Request};
 use hutong_node::net::node_connection::NodeConnection;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -114,7 +114,7 @@ impl Cluster<'_> {
         }
         print(&plan.text(dry_run))?;
         if !dry_run {
-            node.visit(Visit::Change(change))?.map_err(|why| anyhow!(why))?;
+            node.admin_call(AdminCall::Change(change))?.map_err(|why| anyhow!(why))?;
         }
         Ok(Some(plan))
     }

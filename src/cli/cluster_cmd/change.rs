@@ -18,7 +18,7 @@ use hutong_client::login::Login;
 use hutong_client::quorum::Led;
 use hutong_core::metadata::layout::OVERTAKEN;
 use hutong_core::metadata::layout::balance::SHARDS_UNKNOWN;
-use hutong_core::shard::peers::visit::{Change, LEFT, NO_MAJORITY, Visit};
+use hutong_core::shard::peers::admin_call::{AdminCall, Change, LEFT, NO_MAJORITY};
 use hutong_node::config::peers::Peer;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_node::net::node_connection::NodeConnection;
@@ -291,19 +291,19 @@ impl Cluster<'_> {
 
     /// Asks a node to change the cluster's layout, and tries again after a temporary refusal.
     pub(super) fn change(&self, change: Change) -> anyhow::Result<()> {
-        self.ask_patiently(&Visit::Change(change)).map(drop)
+        self.ask_patiently(&AdminCall::Change(change)).map(drop)
     }
 
     /// Sends a request, and tries again after a temporary refusal.
-    pub(super) fn ask_patiently(&self, question: &Visit) -> anyhow::Result<Vec<u8>> {
+    pub(super) fn ask_patiently(&self, question: &AdminCall) -> anyhow::Result<Vec<u8>> {
         repeated(PAUSE, PASSING, || self.ask(question))
     }
 
     /// Sends a request to the first bootstrap node that answers, and is still in the cluster.
-    fn ask(&self, question: &Visit) -> anyhow::Result<Vec<u8>> {
+    fn ask(&self, question: &AdminCall) -> anyhow::Result<Vec<u8>> {
         let mut problem = anyhow!("no node was named");
         for at in self.bootstrap {
-            match self.open(at).and_then(|mut node| node.visit(question.clone())) {
+            match self.open(at).and_then(|mut node| node.admin_call(question.clone())) {
                 Ok(Ok(answer)) => return Ok(answer),
                 Ok(Err(why)) if why.contains(LEFT) => problem = anyhow!(why),
                 Ok(Err(why)) => bail!("{why}"),

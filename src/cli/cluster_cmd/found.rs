@@ -63,7 +63,10 @@ impl Node {
         let all = [
             (health.disk_hangs, "has a disk that finishes no write or no read (check the disk)"),
             (health.is_out_of_date, "is out of date and serves no clients (see its log)"),
-            (health.lacks_evidence, "deletes no old records (check the nodes and their clocks)"),
+            (
+                health.lacks_barrier_proof,
+                "deletes no old records (check the nodes and their clocks)",
+            ),
             (
                 !unreached.is_empty(),
                 &format!("has no link to node {unreached} (check the network)"),
@@ -118,9 +121,10 @@ impl Found {
     /// A few words for the progress line on how many replicas are still being filled, and how far
     /// their snapshots are.
     pub fn catching_up(&self) -> String {
-        let filling = || quorum::replicas(&self.groups).filter(|replica| replica.is_filling());
-        let SnapshotProgress { bytes, bytes_max: all } = quorum::snapshots_of(filling());
-        match filling().count() {
+        let installing =
+            || quorum::replicas(&self.groups).filter(|replica| replica.is_installing());
+        let SnapshotProgress { bytes, bytes_max: all } = quorum::snapshots_of(installing());
+        match installing().count() {
             0 => "waiting for the nodes".to_owned(),
             count if all == 0 => format!("filling {}", plural(count, "replica")),
             count => format!("filling {}: {}", plural(count, "replica"), part_of(bytes, all)),
@@ -416,17 +420,17 @@ mod tests {
     #[test]
     fn a_replica_that_is_behind_is_shown_with_its_bytes_and_its_time() {
         use crate::cli::cluster_cmd::view;
-        let with_gains = |gains: [Option<i64>; 2]| {
-            let groups = (0..).zip(gains).map(|(number, gain_per_second)| {
+        let with_rates = |rates: [Option<i64>; 2]| {
+            let groups = (0..).zip(rates).map(|(number, catch_up_per_second)| {
                 let mut group = group(number, [FINE[0], FINE[1], (Some(4), true)]);
-                let behind = ReplicaLag { bytes: 300, gain_per_second };
+                let behind = ReplicaLag { bytes: 300, catch_up_per_second };
                 group.led.as_mut().unwrap().replicas[2].behind = Some(behind);
                 group
             });
             found(groups.collect(), None)
         };
-        let gaining = with_gains([Some(100), Some(4)]);
-        let (text, json) = (view::text(&gaining), view::json(&gaining));
+        let catching_up = with_rates([Some(100), Some(4)]);
+        let (text, json) = (view::text(&catching_up), view::json(&catching_up));
         assert!(
             text.contains("node 2 has all, node 3 lacks 6 (300 B behind: 3 s left)\n"),
             "{text}"
@@ -436,10 +440,10 @@ mod tests {
         assert_eq!(json["nodes"][2]["lag_bytes"], 600);
         assert!(json["nodes"][1]["lag_bytes"].is_null(), "its leader tells none");
 
-        let losing = with_gains([Some(100), Some(-4)]);
+        let losing = with_rates([Some(100), Some(-4)]);
         assert!(view::text(&losing).contains("\nnode 3 is 600 B behind: it loses ground\n"));
         assert_eq!(view::json(&losing)["nodes"][2]["loses_ground"], true);
         // Under load, a replica that keeps up lacks a little at any moment.
-        assert!(!view::text(&with_gains([None, None])).contains("node 3 is"));
+        assert!(!view::text(&with_rates([None, None])).contains("node 3 is"));
     }
 }

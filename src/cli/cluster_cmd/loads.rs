@@ -9,8 +9,8 @@ use super::found::Found;
 use crate::cli::complain;
 use crate::cli::output::{plural, print};
 use hutong_core::metadata::layout::growth::Supply;
+use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_core::shard::peers::loads_wire::LoadsTold;
-use hutong_core::shard::peers::visit::Visit;
 use hutong_node::net::node_connection::NodeConnection;
 use hutong_protocol::model::text::printable;
 
@@ -19,7 +19,7 @@ const GROWTH_MAX: Duration = Duration::from_secs(30);
 
 /// The loads that a node knows.
 pub(super) fn ask(node: &mut NodeConnection) -> anyhow::Result<LoadsTold> {
-    let answer = node.visit(Visit::Loads)?.map_err(|why| anyhow!(why))?;
+    let answer = node.admin_call(AdminCall::Loads)?.map_err(|why| anyhow!(why))?;
     let told = LoadsTold::decode(&answer, node.hello.version);
     told.with_context(|| format!("{} says nonsense", node.address()))
 }

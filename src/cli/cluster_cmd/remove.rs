@@ -15,7 +15,7 @@ use crate::cli::progress::Progress;
 use crate::cli::topic::delete::delete_for_good;
 use hutong_client::connection::Endpoint;
 use hutong_core::metadata::layout::{BEING_REMOVED, NodeState, OVERTAKEN, STILL_NEEDED};
-use hutong_core::shard::peers::visit::{self, Change, REMOVALS_FROM, Visit};
+use hutong_core::shard::peers::admin_call::{self, AdminCall, Change, REMOVALS_FROM};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::text::printable;
 
@@ -92,10 +92,10 @@ impl Cluster<'_> {
 
     /// Deletes the named topics, if they are just those that keep a dead node from being removed.
     fn delete_lost_topics(&self, node: NodeId, named: &[String]) -> anyhow::Result<()> {
-        let lost = match self.ask_patiently(&Visit::LostTopics { node }) {
+        let lost = match self.ask_patiently(&AdminCall::LostTopics { node }) {
             // An earlier command has deleted them already, or the node is back.
             Err(error) if error.to_string().contains(BEING_REMOVED) => BTreeSet::new(),
-            answer => visit::names(&answer?).context("the node says nonsense")?,
+            answer => admin_call::names(&answer?).context("the node says nonsense")?,
         };
         if lost.is_empty() {
             return print(&format!("no topic is lost with node {node}, so none is deleted\n"));

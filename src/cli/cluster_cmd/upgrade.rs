@@ -13,7 +13,7 @@ use crate::cli::output::print;
 use hutong_client::queue::holding::{Subscription, retention_ms, subscriptions, waits_by_default};
 use hutong_client::topic::settings::settings;
 use hutong_core::metadata::layout::OVERTAKEN;
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The Raft group that holds the catalog. Its leader decides on the cluster's feature level.
@@ -131,7 +131,10 @@ impl Cluster<'_> {
             let why = found.next_level().unwrap_or_default();
             bail!("the cluster stays at level {level}: {why}");
         }
-        self.open(&node.address)?.visit(Visit::Raise { to })?.map(drop).map_err(|why| anyhow!(why))
+        self.open(&node.address)?
+            .admin_call(AdminCall::Raise { to })?
+            .map(drop)
+            .map_err(|why| anyhow!(why))
     }
 }
 

@@ -158,7 +158,8 @@ fn to_text(group: &str, Told { unfinished, jobs, letters, settings: set }: &Told
     if !jobs.first.is_empty() {
         let rows = jobs.first.iter().map(|job| {
             let ((topic, partition), record) = (&job.key, job.record.as_ref());
-            let (state, record) = (state_name(&job.span), or_dash(record.map(Preview::to_cell)));
+            let (state, record) =
+                (state_name(&job.job_range), or_dash(record.map(Preview::to_cell)));
             [printable(topic), partition.to_string(), state.into(), record, printable(&job.words)]
         });
         text += &table(2, &["TOPIC", "PARTITION", "STATE", "RECORD", "JOB"], rows);
@@ -187,12 +188,12 @@ fn to_json(group: &str, Told { unfinished, jobs, letters, settings: set }: &Told
         json!({
             "topic": job.key.0.as_str(),
             "partition": job.key.1,
-            "offset": job.span.offsets.start,
-            "last_offset": job.span.offsets.end - 1,
-            "state": state_name(&job.span),
-            "deliveries": job.span.deliveries,
+            "offset": job.job_range.offsets.start,
+            "last_offset": job.job_range.offsets.end - 1,
+            "state": state_name(&job.job_range),
+            "deliveries": job.job_range.deliveries,
             "delivery_limit": job.deliveries_max,
-            "next_try": next_try(&job.span),
+            "next_try": next_try(&job.job_range),
             "description": job.words,
             "record": job.record.as_ref().map(Preview::to_json),
         })

@@ -173,9 +173,9 @@ mod tests {
                     disk.0.insert(segment.0, file);
                     journal.on_segment_created(segment);
                 }
-                JournalOutput::Write { write, segment, at, page } => {
+                JournalOutput::Write { write, segment, at, buffer } => {
                     let file = disk.0.get_mut(&segment.0).unwrap();
-                    file[at as usize..][..page.bytes().len()].copy_from_slice(page.bytes());
+                    file[at as usize..][..buffer.bytes().len()].copy_from_slice(buffer.bytes());
                     journal.on_written(write);
                 }
                 JournalOutput::GrowSegment { .. } | JournalOutput::ShrinkSegment { .. } => {

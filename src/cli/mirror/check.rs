@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::brokers::of_brokers;
 use super::choice::Choice;
-use super::compare::audit_with_retries;
+use super::compare::check_prefixes_with_retries;
 use super::status::{Row, rows};
 use crate::cli::FoundBad;
 use crate::cli::output::{human_bytes, human_count, or_dash, plural, print_as, table};
@@ -54,7 +54,7 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
     ensure!(unmatched.is_empty(), "the source has no topic {unmatched} that this user may see");
     let new = Vec::from_iter(topics.iter().filter(|topic| topic.state == State::New));
     let tried = settings::follow(pair, &new, "", true)?;
-    let rows = audited(pair, &topics, &tried.failed);
+    let rows = checked_rows(pair, &topics, &tried.failed);
     let sizes = sizes(&mut pair.source, &topics)?;
     let size = |row: &Row<'_>| sizes.get(row.topic.name.as_str()).copied();
     let good = || rows.iter().filter(|row| row.troubles.is_empty());
@@ -122,7 +122,7 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
 
 /// Audits the partitions, and returns a table row for each topic. `refused` has the reasons why the
 /// target wouldn't create some of the topics, by topic name.
-fn audited<'a>(
+fn checked_rows<'a>(
     pair: &mut Pair,
     topics: &'a [Topic],
     refused: &BTreeMap<String, String>,
@@ -130,7 +130,8 @@ fn audited<'a>(
     let states = [State::New, State::Mirrored];
     let parts =
         topics.iter().filter(|topic| states.contains(&topic.state)).flat_map(|topic| &topic.parts);
-    let mut rows = rows(topics, &states, audit_with_retries(pair, &Vec::from_iter(parts), false));
+    let mut rows =
+        rows(topics, &states, check_prefixes_with_retries(pair, &Vec::from_iter(parts), false));
     let taken = "the target has it already, and not as a copy: delete it there, or --exclude it";
     for Row { topic, troubles, .. } in &mut rows {
         let name = topic.name.as_str();

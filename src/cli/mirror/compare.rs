@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use super::choice::Scope;
 use super::differences::Differences;
 use super::differences::Effect::{Blocks, Note, Pending, Waits};
-use super::places::{self, AllEnds};
+use super::positions::{self, AllEnds};
 use super::retention;
 use super::wait::{Hopeless, behind, check_topic};
 use crate::cli::output::plural;
@@ -19,10 +19,12 @@ use hutong_client::cluster::Cluster;
 use hutong_client::connection::{code_of, is_denial};
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::access::Acls;
-use hutong_client::mirror::audit::{Finding, Obstacle, SampledRecord, audit, audit_open};
 use hutong_client::mirror::grants::{Reach, topics_of};
 use hutong_client::mirror::groups::{Group, Sides};
 use hutong_client::mirror::guard::{self, WouldOpen};
+use hutong_client::mirror::prefix_check::{
+    Finding, Obstacle, SampledRecord, check_open_prefixes, check_prefixes,
+};
 use hutong_client::mirror::quotas::copy_quotas;
 use hutong_client::mirror::settings::{differing, follow};
 use hutong_client::mirror::survey::{Named, Pair, Part, State, Topic, mirrored};
@@ -31,7 +33,7 @@ use hutong_protocol::security::acl::{Acl, ResourceKind};
 
 /// How long the audit of a partition is repeated while it fails for a temporary reason. So a brief
 /// obstacle, such as a log start that has just moved, isn't reported.
-const AUDIT_TIMEOUT: Duration = Duration::from_secs(3);
+const PREFIX_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How many ACLs one message lists at most.
 const ACLS_NAMED: usize = 3;
@@ -125,7 +127,7 @@ impl Comparison {
         for side in [&mut self.groups.source, &mut self.groups.target] {
             side.retain(|id, _| mirrors.iter().any(|mirror| mirror.has_group(id)));
         }
-        places::compare(pair, &self.groups, &self.ends, &mut self.differences)
+        positions::compare(pair, &self.groups, &self.ends, &mut self.differences)
     }
 
     fn of_copies(&mut self, pair: &mut Pair, skips_lost: bool) -> Result<()> {
@@ -136,7 +138,7 @@ impl Comparison {
                 found.add(effect, Some(&topic.name), why.to_string());
             }
         }
-        self.findings = audit_with_retries(pair, &parts, skips_lost);
+        self.findings = check_prefixes_with_retries(pair, &parts, skips_lost);
         for (part, finding) in parts.iter().zip(&self.findings) {
             match finding {
                 Ok(verified) => _ = self.ends.insert(part.key.clone(), verified.ends),
@@ -176,9 +178,10 @@ impl Comparison {
             found.add(Waits, Some(name), text);
         }
         let parts = Vec::from_iter(needed(State::Open).flat_map(|topic| &topic.parts));
-        let audits = parts.iter().zip(audit_open(pair, &parts, SampledRecord::FirstShared));
+        let checks =
+            parts.iter().zip(check_open_prefixes(pair, &parts, SampledRecord::FirstShared));
         let mut obstacles =
-            Vec::from_iter(audits.filter_map(|(part, audited)| Some((part, audited.err()?))));
+            Vec::from_iter(checks.filter_map(|(part, checked)| Some((part, checked.err()?))));
         obstacles.dedup_by(|(later, _), (earlier, _)| later.topic() == earlier.topic());
         for (part, obstacle) in obstacles {
             let (name, number) = (part.topic().as_str(), part.number());
@@ -191,10 +194,10 @@ impl Comparison {
             }
         }
         let parts = Vec::from_iter(needed(State::Promoted).flat_map(|topic| &topic.parts));
-        for (part, audited) in
-            parts.iter().zip(audit_open(pair, &parts, SampledRecord::LastOfSource))
+        for (part, checked) in
+            parts.iter().zip(check_open_prefixes(pair, &parts, SampledRecord::LastOfSource))
         {
-            if let Err(Obstacle::Stopped(_)) = audited {
+            if let Err(Obstacle::Stopped(_)) = checked {
                 let text = format!("{part} has got records at the source since its promotion");
                 found.add(
                     Note,
@@ -270,7 +273,7 @@ impl Comparison {
     /// revoked ACLs. All records must have been copied before.
     pub fn copy_pending(&mut self, pair: &mut Pair) -> Result<()> {
         if !self.groups.source.is_empty() {
-            places::copy(pair, &self.groups, &self.ends, &mut self.differences)?;
+            positions::copy(pair, &self.groups, &self.ends, &mut self.differences)?;
         }
         let refused = self.acls.copy(&mut pair.target)?;
         ensure!(refused.is_empty(), "{} (--no-acls leaves ACLs out)", refused[0]);
@@ -332,9 +335,13 @@ fn of_ends(
 }
 
 /// Audits these partitions. An audit that fails for a temporary reason is repeated for up to
-/// [`AUDIT_TIMEOUT`].
-pub fn audit_with_retries(pair: &mut Pair, parts: &[&Part], skips_lost: bool) -> Vec<Finding> {
-    let mut all = audit(pair, parts, skips_lost);
+/// [`PREFIX_CHECK_TIMEOUT`].
+pub fn check_prefixes_with_retries(
+    pair: &mut Pair,
+    parts: &[&Part],
+    skips_lost: bool,
+) -> Vec<Finding> {
+    let mut all = check_prefixes(pair, parts, skips_lost);
     let began = Instant::now();
     loop {
         let waiting = parts
@@ -342,11 +349,11 @@ pub fn audit_with_retries(pair: &mut Pair, parts: &[&Part], skips_lost: bool) ->
             .zip(&mut all)
             .filter(|(_, finding)| matches!(finding, Err(Obstacle::Waits(_))));
         let (again, findings): (Vec<&Part>, Vec<_>) = waiting.unzip();
-        if again.is_empty() || began.elapsed() >= AUDIT_TIMEOUT {
+        if again.is_empty() || began.elapsed() >= PREFIX_CHECK_TIMEOUT {
             return all;
         }
-        std::thread::sleep(AUDIT_TIMEOUT / 10);
-        for (old, new) in findings.into_iter().zip(audit(pair, &again, skips_lost)) {
+        std::thread::sleep(PREFIX_CHECK_TIMEOUT / 10);
+        for (old, new) in findings.into_iter().zip(check_prefixes(pair, &again, skips_lost)) {
             *old = new;
         }
     }

@@ -9,7 +9,7 @@ mod compare;
 mod differences;
 mod metrics;
 mod move_group;
-mod places;
+mod positions;
 mod promote;
 pub(super) mod restore;
 mod retention;

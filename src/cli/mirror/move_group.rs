@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use super::differences::{Differences, Effect};
-use super::places::{self, AllEnds};
-use super::wait::{Hopeless, WaitArgs, audited_ends, behind, check_topic};
+use super::positions::{self, AllEnds};
+use super::wait::{Hopeless, WaitArgs, behind, check_topic, checked_ends};
 use crate::cli::complain;
 use crate::cli::output::{plural, print};
 use hutong_client::mirror::groups::{Groups, Sides};
@@ -43,15 +43,15 @@ pub fn run(pair: &mut Pair, args: &MoveGroupArgs) -> Result<()> {
             ensure!(!group.has_members, "consumer group {id} has members at the source: stop them");
         }
         let ends = reached_ends(pair, &sides.source)?;
-        places::compare(pair, &sides, &ends, &mut found)?;
+        positions::compare(pair, &sides, &ends, &mut found)?;
         found.refuse(Effect::Blocks).and(found.refuse(Effect::Waits))?;
-        places::copy(pair, &sides, &ends, &mut found)?;
+        positions::copy(pair, &sides, &ends, &mut found)?;
         Ok((sides.source, ends, found))
     })?;
     found.tell_notes();
     for (id, group) in &all {
         let (copied, left): (Vec<_>, Vec<_>) =
-            group.places.iter().partition(|(key, _)| ends.contains_key(key));
+            group.positions.iter().partition(|(key, _)| ends.contains_key(key));
         for topic in BTreeSet::from_iter(left.iter().map(|((topic, _), _)| topic.as_str())) {
             complain(&format!(
                 "consumer group {id} also reads topic {topic}, which isn't mirrored"
@@ -77,8 +77,9 @@ fn reached_ends(pair: &mut Pair, all: &Groups) -> Result<AllEnds> {
     ensure!(!is_new, "their topics have no copies: 'hutong mirror run' must be running");
     topics.iter().try_for_each(check_topic)?;
     let parts = mirrored(&topics);
-    let each = parts.iter().zip(audited_ends(pair, &parts)?).map(|(part, ends)| {
-        let goal = all.values().filter_map(|group| Some(group.places.get(&part.key)?.seen)).max();
+    let each = parts.iter().zip(checked_ends(pair, &parts)?).map(|(part, ends)| {
+        let goal =
+            all.values().filter_map(|group| Some(group.positions.get(&part.key)?.seen)).max();
         let goal = goal.unwrap_or(0).min(ends.source_end);
         ensure!(ends.end >= goal, behind(part, ends.end, goal));
         Ok((part.key.clone(), ends))

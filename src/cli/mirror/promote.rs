@@ -9,7 +9,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use super::choice::Scope;
 use super::compare::{Comparison, Question};
 use super::differences::Effect;
-use super::places::AllEnds;
+use super::positions::AllEnds;
 use super::restore::BACKUP;
 use super::wait::{Hopeless, WaitArgs};
 use crate::cli::output::{human_count, or_dash, plural, print, table};
@@ -17,7 +17,7 @@ use crate::cli::{complain, nearest};
 use hutong_client::cluster::{Cluster, metadata_request};
 use hutong_client::group::coordinator::retry_while;
 use hutong_client::group::reset::topic_names;
-use hutong_client::mirror::audit::audit;
+use hutong_client::mirror::prefix_check::check_prefixes;
 use hutong_client::mirror::survey::{LetterTopics, Named, Pair, State, Topic, mirrored};
 use hutong_client::mirror::writer::trim;
 use hutong_client::records::leaders::Leaders;
@@ -188,7 +188,7 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
             // A forced promotion loses the records between the end offsets of target and source.
             // That only holds if the source hasn't lost records itself, so each partition's copy is
             // checked against the source.
-            let known = parts.iter().zip(audit(&mut pair, &parts, true));
+            let known = parts.iter().zip(check_prefixes(&mut pair, &parts, true));
             lost.extend(
                 known.filter_map(|(part, finding)| {
                     Some((part.key.clone(), finding.ok()?.ends.lag()))

@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use super::differences::Differences;
 use super::differences::Effect::Blocks;
-use super::places::AllEnds;
+use super::positions::AllEnds;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::expiry::{Queued, holds_retention, kept_from, spares_restored};
 use hutong_client::mirror::survey::Pair;

@@ -12,7 +12,7 @@ use super::compare::{Comparison, Question};
 use super::differences::Difference;
 use crate::cli::FoundBad;
 use crate::cli::output::{human_age, human_count, or_dash, print_as, table};
-use hutong_client::mirror::audit::{Finding, Obstacle};
+use hutong_client::mirror::prefix_check::{Finding, Obstacle};
 use hutong_client::mirror::survey::{Pair, State, Topic};
 use hutong_client::records::now_ms;
 use hutong_protocol::model::text::printable;

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use clap::Args;
 
 use crate::cli::progress::Progress;
-use hutong_client::mirror::audit::{Obstacle, audit};
+use hutong_client::mirror::prefix_check::{Obstacle, check_prefixes};
 use hutong_client::mirror::survey::{Ends, Pair, Part, State, Topic};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units::seconds;
@@ -58,15 +58,16 @@ impl WaitArgs {
 
 /// Audits these partitions, and returns their start and end offsets. Fails if a copy isn't known to
 /// be a prefix of its source.
-pub fn audited_ends(pair: &mut Pair, parts: &[&Part]) -> Result<Vec<Ends>> {
+pub fn checked_ends(pair: &mut Pair, parts: &[&Part]) -> Result<Vec<Ends>> {
     // The running mirror may have `--skip-lost`, so records that the source has lost are no error
     // in this check. A mirror without that option stops copying such a partition, which the caller
     // sees from the end offsets.
-    let each = parts.iter().zip(audit(pair, parts, true)).map(|(part, finding)| match finding {
-        Ok(verified) => Ok(verified.ends),
-        Err(Obstacle::Waits(why)) => bail!("{part}: {why}"),
-        Err(Obstacle::Stopped(why)) => bail!(Hopeless(format!("{part}: {why}"))),
-    });
+    let each =
+        parts.iter().zip(check_prefixes(pair, parts, true)).map(|(part, finding)| match finding {
+            Ok(verified) => Ok(verified.ends),
+            Err(Obstacle::Waits(why)) => bail!("{part}: {why}"),
+            Err(Obstacle::Stopped(why)) => bail!(Hopeless(format!("{part}: {why}"))),
+        });
     each.collect()
 }
 

@@ -21,7 +21,7 @@ use clap::Args;
 use super::output::{print, print_json};
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::Endpoint;
-use hutong_node::config::PAGE_PORT_DEFAULT;
+use hutong_node::config::WEB_UI_PORT_DEFAULT;
 use hutong_protocol::model::units::duration;
 use rates::Rates;
 use snapshot::Snapshot;
@@ -80,7 +80,7 @@ pub fn run(args: &TopArgs) -> anyhow::Result<()> {
     let usual = |port| Endpoint { host: "127.0.0.1".into(), port };
     let at = args.at.clone().unwrap_or_else(|| {
         let has_metrics = TcpStream::connect(("127.0.0.1", METRICS_PORT)).is_ok();
-        usual(if has_metrics { METRICS_PORT } else { PAGE_PORT_DEFAULT })
+        usual(if has_metrics { METRICS_PORT } else { WEB_UI_PORT_DEFAULT })
     });
     let mut before = Snapshot::ask(&at)?;
     loop {

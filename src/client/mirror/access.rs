@@ -2,7 +2,7 @@
 //! at the target doesn't come back.
 //!
 //! A mirror removes an ACL only if a mirror has added it, no source has it any more, and no
-//! promoted topic may need it. The target stores all that this takes to know, as `receipts`. So
+//! promoted topic may need it. The target stores all that this takes to know, as `fingerprints`. So
 //! any mirror of a source goes on where another one has stopped.
 
 use std::collections::BTreeSet;
@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result};
 use serde_json::json;
 
+use super::fingerprints::{Fingerprints, fingerprint_of};
 use super::grants::{Reach, Wide, narrowed, topics_of};
-use super::receipts::{Receipts, receipt};
 use super::survey::{Pair, Topic, with_memory};
 use crate::access::{AclsOff, acls, add_acls, are_acls_on, remove_acls};
 use crate::cluster::Cluster;
@@ -47,7 +47,7 @@ pub struct Acls {
     /// The source's ACLs that the target doesn't get as they are, since they reach beyond the
     /// mirror's topics.
     pub too_wide: Vec<Acl>,
-    receipts: Receipts,
+    fingerprints: Fingerprints,
     /// The receipts that the target should have. Those for the `missing` ACLs aren't among them.
     due: BTreeSet<u64>,
     /// The receipts among `due` that say who has made an ACL.
@@ -70,8 +70,8 @@ impl Marks {
     fn of(acl: &Acl) -> Marks {
         let codes =
             [acl.kind.code(), acl.pattern.code(), acl.operation.code(), acl.permission.code()];
-        let copied = receipt(json!([acl.principal, acl.name, acl.host, codes]));
-        let [added, found] = ["added", "found"].map(|word| receipt(json!([word, copied])));
+        let copied = fingerprint_of(json!([acl.principal, acl.name, acl.host, codes]));
+        let [added, found] = ["added", "found"].map(|word| fingerprint_of(json!([word, copied])));
         Marks { copied, added, found }
     }
 
@@ -87,7 +87,7 @@ struct Listings {
     /// The receipts for this source from before the listing of the target.
     earlier: BTreeSet<u64>,
     target: Result<BTreeSet<Acl>>,
-    receipts: Receipts,
+    fingerprints: Fingerprints,
     /// The receipts for all other sources.
     others: BTreeSet<u64>,
     source: BTreeSet<Acl>,
@@ -100,16 +100,16 @@ impl Listings {
         if !pair.source.controller().and_then(are_acls_on).context(FAILED)? {
             return Ok(None);
         }
-        let earlier = Receipts::read(pair, ACLS)?.all;
+        let earlier = Fingerprints::read(pair, ACLS)?.all;
         let target = acls(&mut pair.target, None, None);
-        let receipts = Receipts::read(pair, ACLS)?;
-        let others = receipts.of_other_sources(&mut pair.target)?;
+        let fingerprints = Fingerprints::read(pair, ACLS)?;
+        let others = fingerprints.of_other_sources(&mut pair.target)?;
         match acls(&mut pair.source, None, None) {
             Err(error) if error.is::<AclsOff>() => Ok(None),
             all => Ok(Some(Listings {
                 earlier,
                 target,
-                receipts,
+                fingerprints,
                 others,
                 source: all.context(FAILED)?,
             })),
@@ -126,18 +126,19 @@ impl Acls {
         reach: Reach<'_>,
         is_wanted: &dyn Fn(&Acl) -> bool,
     ) -> Result<Acls> {
-        let Some(Listings { earlier, target, receipts, others, source }) = Listings::read(pair)?
+        let Some(Listings { earlier, target, fingerprints, others, source }) =
+            Listings::read(pair)?
         else {
             return Ok(Acls::default());
         };
-        if source.is_empty() && receipts.all.is_empty() {
+        if source.is_empty() && fingerprints.all.is_empty() {
             return Ok(Acls::default());
         }
         let target = target.context("ACLs are left behind: at the target")?;
-        let mut found = Acls { count: source.len(), receipts, ..Acls::default() };
+        let mut found = Acls { count: source.len(), fingerprints, ..Acls::default() };
         let wide = Wide::among(&source);
         let offered = found.offer(&source, &target, topics, reach);
-        let mut unexplained = found.receipts.all.clone();
+        let mut unexplained = found.fingerprints.all.clone();
         for acl in offered.union(&target) {
             let marks = Marks::of(acl);
             let stored = marks.all().map(|mark| unexplained.remove(&mark));
@@ -208,7 +209,7 @@ impl Acls {
     ) -> BTreeSet<Acl> {
         let mut offered = source.clone();
         let beyond = source.difference(target).filter(|acl| !reach.admits(acl, topics));
-        for acl in beyond.filter(|acl| !self.receipts.all.contains(&Marks::of(acl).copied)) {
+        for acl in beyond.filter(|acl| !self.fingerprints.all.contains(&Marks::of(acl).copied)) {
             let own = topics_of(acl, topics)
                 .filter(|topic| !topic.state.is_left() && (reach.has)(topic.named()));
             let own = Vec::from_iter(own.map(|topic| narrowed(acl, topic)));
@@ -222,7 +223,7 @@ impl Acls {
 
     /// Leaves the receipts of an ACL as they are.
     fn keep(&mut self, marks: Marks) {
-        self.due.extend(marks.all().iter().filter(|mark| self.receipts.all.contains(*mark)));
+        self.due.extend(marks.all().iter().filter(|mark| self.fingerprints.all.contains(*mark)));
     }
 
     /// Keeps the revoked ACLs that the clients of promoted topics may need, since their operator
@@ -254,11 +255,11 @@ impl Acls {
         let announced = Vec::from_iter(self.missing.iter().map(|acl| Marks::of(acl).added));
         due.extend(&announced);
         if !due.is_empty() {
-            self.receipts.register(target)?;
+            self.fingerprints.register(target)?;
         }
-        let first = self.receipts.all.iter().chain(&self.origins).chain(&announced);
+        let first = self.fingerprints.all.iter().chain(&self.origins).chain(&announced);
         let first = BTreeSet::from_iter(first.copied());
-        self.receipts.store(target, &first)?;
+        self.fingerprints.store(target, &first)?;
         // Denials come first and go last, so that no step allows more than either cluster does.
         let mut refusals = add(target, &with(Permission::Deny, &self.missing), &mut due)?;
         if refusals.is_empty() {
@@ -268,7 +269,7 @@ impl Acls {
         if staying.is_empty() && refusals.is_empty() {
             staying = remove(target, &with(Permission::Deny, &self.revoked), &mut due)?;
         }
-        self.receipts.store(target, &due)?;
+        self.fingerprints.store(target, &due)?;
         Ok([refusals, staying].concat())
     }
 

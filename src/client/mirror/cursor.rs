@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::records::{Fetched, FetchedBatch};
 use hutong_protocol::kafka::compact;
-use hutong_protocol::kafka::mirror::{Excerpt, OFFSET_END};
+use hutong_protocol::kafka::mirror::{CopiedRange, OFFSET_END};
 use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, BatchHeader, has_old_format};
 use hutong_protocol::kafka::unpack::Unpacked;
 use hutong_protocol::limits::{
@@ -63,10 +63,11 @@ impl Cursor {
         if self.end == 0 {
             self.safe_since_ms = now_ms;
         }
-        let mut excerpt = Excerpt::new(self.end, bytes.len());
+        let mut copied_range = CopiedRange::new(self.end, bytes.len());
         let mut timestamp = now_ms;
         for FetchedBatch { bytes: batch, header, is_visible } in fetched.batches() {
-            let is_full = excerpt.bytes() > 0 && excerpt.bytes() + batch.len() > ENTRY_BYTES_TARGET;
+            let is_full =
+                copied_range.bytes() > 0 && copied_range.bytes() + batch.len() > ENTRY_BYTES_TARGET;
             // No checksum covers a batch's base offset, so it is checked against the offsets that
             // the source can have.
             let possible_offsets = self.next..fetched.end.min(OFFSET_END);
@@ -74,7 +75,7 @@ impl Cursor {
                 break;
             }
             let added = self.check(batch, &header, now_ms).and_then(|()| match is_visible {
-                true => self.add(&mut excerpt, batch, &header),
+                true => self.add(&mut copied_range, batch, &header),
                 false => Ok(()),
             });
             match added {
@@ -90,11 +91,11 @@ impl Cursor {
         // If the last offsets fetched from the source hold no committed record, a marker is written
         // at the last of them. So the partition has the same end offset in both clusters.
         if self.next > self.end && (self.next > first || self.next == fetched.high_watermark) {
-            excerpt.add_marker(self.next - 1, timestamp);
+            copied_range.add_marker(self.next - 1, timestamp);
             self.end = self.next;
         }
-        excerpt.set_arrival(fetched.arrived_by);
-        Ok((excerpt.bytes() > 0).then(|| excerpt.finish()))
+        copied_range.set_arrival(fetched.arrived_by);
+        Ok((copied_range.bytes() > 0).then(|| copied_range.finish()))
     }
 
     fn check(&self, batch: &[u8], header: &BatchHeader, now_ms: i64) -> Result<()> {
@@ -115,7 +116,12 @@ impl Cursor {
         Ok(())
     }
 
-    fn add(&mut self, excerpt: &mut Excerpt, batch: &[u8], header: &BatchHeader) -> Result<()> {
+    fn add(
+        &mut self,
+        copied_range: &mut CopiedRange,
+        batch: &[u8],
+        header: &BatchHeader,
+    ) -> Result<()> {
         // If the copy ends within a batch, another replica of the source has compacted the rest.
         if header.record_count == 0 || header.base_offset < self.end {
             return Ok(());
@@ -139,7 +145,7 @@ impl Cursor {
             batch = rest.into();
         }
         if !batch.is_empty() {
-            excerpt.add(&batch);
+            copied_range.add(&batch);
             self.end = last + 1;
         }
         Ok(())

@@ -24,7 +24,7 @@ use crate::group::reset::commit_all;
 use crate::group::standing::{GROUPS_PER_REQUEST, has_members};
 use crate::queue::describe::SHARE;
 use crate::settings::{Of, SOURCE_GROUP, alter, value_of, values};
-use hutong_protocol::kafka::mirror_fields::Image;
+use hutong_protocol::kafka::mirror_fields::StateSnapshot;
 
 /// A consumer group or a share group.
 #[derive(Debug, Default)]
@@ -38,12 +38,12 @@ pub struct Group {
     pub is_hidden: bool,
     /// The topics that the group reads.
     pub topics: BTreeSet<TopicName>,
-    pub places: BTreeMap<Key, Image>,
+    pub positions: BTreeMap<Key, StateSnapshot>,
     /// The partitions in which the group's position isn't known, because a transaction is open or
     /// the leader doesn't answer.
     pub unsettled: BTreeSet<Key>,
     metadata: BTreeMap<Key, StrBytes>,
-    /// The added partitions among `places` in which nothing is committed yet.
+    /// The added partitions among `positions` in which nothing is committed yet.
     new: Vec<Key>,
     /// A share group's known lag in each partition, if the cluster only reports the start offsets
     /// of its queues, as Kafka does. `None` if the whole state is known.
@@ -58,7 +58,7 @@ pub type Bounds = BTreeMap<Key, Range<i64>>;
 
 /// The position that a group should get in one partition of the target.
 struct PositionToCopy {
-    position: Image,
+    position: StateSnapshot,
     /// How many records that a share group has finished at the source cluster may be delivered
     /// again at the target.
     repeats: i64,
@@ -67,25 +67,25 @@ struct PositionToCopy {
 impl Group {
     fn take(&mut self, commits: Commits) {
         for (key, Commit { offset, metadata, copied }) in commits.offsets {
-            let place = Image {
+            let position = StateSnapshot {
                 copied: copied.map(|copied| copied as u64),
                 has_run: copied.map_or(self.had_members, |copied| offset > copied),
                 is_reset: copied.is_some_and(|copied| offset < copied),
-                ..Image::at(offset)
+                ..StateSnapshot::at(offset)
             };
-            self.places.insert(key.clone(), place);
+            self.positions.insert(key.clone(), position);
             self.metadata.insert(key, metadata);
         }
         self.unsettled.extend(commits.unstable);
         self.new = commits.new;
         self.topics
-            .extend(self.places.keys().chain(&self.unsettled).map(|(topic, _)| topic.clone()));
+            .extend(self.positions.keys().chain(&self.unsettled).map(|(topic, _)| topic.clone()));
     }
 
     /// Whether a group of the target is in use there: it has members, has committed, or was reset.
     fn has_moved(&self) -> bool {
         self.has_members
-            || self.places.values().any(|position| position.has_run || position.is_reset)
+            || self.positions.values().any(|position| position.has_run || position.is_reset)
     }
 
     /// Whether the group reads the topic of one of the partitions in `bounds`.
@@ -96,24 +96,24 @@ impl Group {
     /// Returns the committed offset or the queue that the target should get for this group of the
     /// source in a partition.
     fn to_copy(&self, key: &Key, offsets: &Range<i64>) -> Option<PositionToCopy> {
-        let Some(position) = self.places.get(key) else {
+        let Some(position) = self.positions.get(key) else {
             // A share group reads a partition that was added to its topic from the start.
             let (topic, _) = key;
-            let reads_topic = self.places.range(of_topic(topic)).next().is_some();
+            let reads_topic = self.positions.range(of_topic(topic)).next().is_some();
             if self.lags.is_none() || !reads_topic {
                 return None;
             }
-            let position = Image { print: 0, ..Image::at(offsets.start) };
+            let position = StateSnapshot { print: 0, ..StateSnapshot::at(offsets.start) };
             return Some(PositionToCopy { position, repeats: 0 });
         };
-        if !position.lanes.is_empty() && position.seen <= offsets.end {
+        if !position.levels.is_empty() && position.seen <= offsets.end {
             return Some(PositionToCopy { position: position.clone(), repeats: 0 });
         }
         let start = position.start.min(offsets.end);
         let repeats = self.lags.as_ref().map_or(position.finished, |lags| {
             (offsets.end - start - lags.get(key).unwrap_or(&0)).max(0)
         });
-        Some(PositionToCopy { position: Image::at(start), repeats })
+        Some(PositionToCopy { position: StateSnapshot::at(start), repeats })
     }
 }
 
@@ -159,8 +159,8 @@ pub fn read(cluster: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result<G
 /// chosen it by itself, so it doesn't show that the group has run or was reset there.
 fn read_target(target: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result<Groups> {
     let mut all = read(target, is_wanted)?;
-    for Group { places, new, .. } in all.values_mut() {
-        new.iter().for_each(|key| _ = places.remove(key));
+    for Group { positions, new, .. } in all.values_mut() {
+        new.iter().for_each(|key| _ = positions.remove(key));
     }
     Ok(all)
 }
@@ -187,7 +187,7 @@ pub struct Compared {
     pub key: Key,
     pub relation: Relation,
     /// The group's position at the source, in the form in which the target can take it.
-    pub source: Option<Image>,
+    pub source: Option<StateSnapshot>,
     /// The offset at which the group would start to read the partition at the target cluster.
     pub target: Option<i64>,
     /// How many records that a share group has finished may be delivered again, if its queue is
@@ -231,7 +231,7 @@ impl Sides {
             let to_copy = there.to_copy(key, offsets);
             let repeats = to_copy.as_ref().map_or(0, |to_copy| to_copy.repeats);
             let source = to_copy.map(|to_copy| to_copy.position);
-            let target = here.places.get(key);
+            let target = here.positions.get(key);
             let relation = match source.as_ref().map(|source| judge(source, target, offsets.start))
             {
                 None if target?.copied.is_some() && !is_used => Relation::Dropped,
@@ -281,9 +281,9 @@ impl Sides {
         let (there, mut new) = (&self.source[id], Vec::new());
         let mut is_whole = !here.unsettled.iter().any(|key| bounds.contains_key(key));
         for Compared { key, relation, source, .. } in self.compare_with(id, here, bounds) {
-            let (Some(source), old) = (source, here.places.get(&key)) else { continue };
+            let (Some(source), old) = (source, here.positions.get(&key)) else { continue };
             // Another mirror may have copied a newer position since the groups were read.
-            let is_still = old == self.target.get(id).and_then(|group| group.places.get(&key));
+            let is_still = old == self.target.get(id).and_then(|group| group.positions.get(&key));
             let is_exact =
                 old.is_some_and(|old| old.print == source.print && old.copied == Some(old.print));
             let is_renewed = there.kind != SHARE || !is_exact;

@@ -10,7 +10,7 @@
 //! - `inherited`: gives a copy the retention that its source inherits
 //! - `fetch`: the Fetch requests
 //! - `cursor`: turns the source's batches into those of the copy
-//! - `audit`: finds out whether the copy of a partition may go on
+//! - `prefix_check`: finds out whether the copy of a partition may go on
 //! - `stream`, `reader`, `writer`: the threads that carry the records
 //! - `partitions`: gives each partition a stream, and a new one after a failure
 //! - `groups`, `queues`: read the positions of consumer groups and share groups, and copy them
@@ -18,26 +18,26 @@
 //! - `guard`: keeps closed topics out of a target whose ACLs are off
 //! - `access`, `grants`: copy and remove ACLs, and limit them to the mirror's topics
 //! - `quotas`: copies quotas
-//! - `receipts`: the target's memory of the ACLs and quotas that were copied
+//! - `fingerprints`: the target's memory of the ACLs and quotas that were copied
 //! - `expiry`: finds the records that retention will delete after a promotion
 //! - `notes`: prints each warning only once
 //! - `run`: the main loop of a running mirror
 
 pub mod access;
-pub mod audit;
 mod cursor;
 pub mod expiry;
 mod fetch;
+mod fingerprints;
 pub mod grants;
 pub mod groups;
 pub mod guard;
 mod inherited;
 mod notes;
 mod partitions;
+pub mod prefix_check;
 mod queues;
 pub mod quotas;
 mod reader;
-mod receipts;
 pub mod relation;
 pub mod run;
 pub mod settings;

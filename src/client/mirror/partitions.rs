@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use uuid::Uuid;
 
-use super::audit::{Obstacle, Verified, audit};
 use super::notes::Notes;
+use super::prefix_check::{Obstacle, Verified, check_prefixes};
 use super::reader::{self, Feed};
 use super::stream::{Flow, Load, Stream};
 use super::survey::{DatedEnd, Ends, Pair, Part};
@@ -43,7 +43,7 @@ enum State {
 
 /// The result of a partition's last audit.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LastAudit {
+enum LastPrefixCheck {
     Unknown,
     /// The last check has found the target's copy to be a prefix of the source's partition. Copying
     /// may have failed since, for example because a second mirror has written the same records
@@ -59,7 +59,7 @@ pub(super) struct Slot {
     copy_id: Option<Uuid>,
     state: State,
     failures: u32,
-    last_audit: LastAudit,
+    last_prefix_check: LastPrefixCheck,
     /// An end offset of the source that the copy hasn't reached yet, with the time at which it was
     /// read.
     goal: Option<DatedEnd>,
@@ -165,7 +165,9 @@ impl Partitions {
             let slot = self.slots.get(&part.key).filter(|slot| slot.is_due(now))?;
             Some(Part { reached: slot.reached, ..part.clone() })
         }));
-        for (part, finding) in due.iter().zip(audit(pair, &Vec::from_iter(&due), skips_lost)) {
+        for (part, finding) in
+            due.iter().zip(check_prefixes(pair, &Vec::from_iter(&due), skips_lost))
+        {
             let begun = finding.and_then(|verified| {
                 if let Some(lost) = &verified.lost {
                     notes.tell(format!("{part}: {lost}"));
@@ -176,18 +178,20 @@ impl Partitions {
             match begun {
                 Ok(stream) => {
                     slot.state = State::Flows { stream, since: now };
-                    slot.last_audit = LastAudit::Passed;
+                    slot.last_prefix_check = LastPrefixCheck::Passed;
                 }
-                Err(Obstacle::Stopped(why)) if slot.last_audit == LastAudit::Suspect => {
+                Err(Obstacle::Stopped(why))
+                    if slot.last_prefix_check == LastPrefixCheck::Suspect =>
+                {
                     notes.tell(format!("{part} has stopped: {why}"));
                     slot.state = State::Stopped;
                 }
                 Err(Obstacle::Stopped(_)) => {
                     slot.state = State::Waits(Instant::now() + Duration::from_secs(1));
-                    slot.last_audit = LastAudit::Suspect;
+                    slot.last_prefix_check = LastPrefixCheck::Suspect;
                 }
                 Err(Obstacle::Waits(why)) => {
-                    slot.last_audit = LastAudit::Unknown;
+                    slot.last_prefix_check = LastPrefixCheck::Unknown;
                     slot.fail(part, why, notes);
                 }
             }
@@ -217,7 +221,7 @@ impl Slot {
             copy_id,
             state,
             failures: 0,
-            last_audit: LastAudit::Unknown,
+            last_prefix_check: LastPrefixCheck::Unknown,
             goal: None,
             reached: DatedEnd::default(),
             lag: 0,
@@ -259,7 +263,7 @@ impl Slot {
     pub(super) fn measure(&mut self, ends: Ends, written: i64, asked_ms: i64) -> Option<Ends> {
         self.lag = ends.lag();
         self.reached = self.reached.within(ends);
-        if self.last_audit != LastAudit::Passed {
+        if self.last_prefix_check != LastPrefixCheck::Passed {
             return None;
         }
         let newest = DatedEnd { end: ends.source_end, at_ms: asked_ms };
@@ -293,7 +297,7 @@ mod tests {
     #[test]
     fn a_copy_is_only_as_fresh_as_the_last_end_that_it_still_has() {
         let mut slot = Slot::new(None);
-        slot.last_audit = LastAudit::Passed;
+        slot.last_prefix_check = LastPrefixCheck::Passed;
         let rounds = [(0, 10, 0), (10, 20, 1), (20, 20, 3), (20, 30, 3), (5, 30, 0), (30, 40, 4)];
         for ((end, source_end, fresh), now_ms) in rounds.into_iter().zip(1..) {
             slot.measure(Ends { source_start: 0, start: 0, end, source_end }, 0, now_ms);

@@ -18,10 +18,10 @@ use crate::group::reset::topic_names;
 use crate::queue::describe::{queues_request, send_starts};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::{
-    Image, Images, Import, MIRROR_TAG, QUEUES_PER_REQUEST, Wanted,
+    Import, MIRROR_TAG, QUEUES_PER_REQUEST, Snapshots, StateSnapshot, Wanted,
 };
 use hutong_protocol::kafka::share_offsets::{QUEUE_STATE_TAG, without_lags};
-use hutong_protocol::limits::QUEUE_IMAGE_BYTES_MAX;
+use hutong_protocol::limits::QUEUE_STATE_SNAPSHOT_BYTES_MAX;
 use hutong_protocol::model::ids::TopicId;
 
 /// The broker to ask about a queue, and the queue's partition as the requests name it.
@@ -37,7 +37,7 @@ pub(super) fn read(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result
     read_starts(cluster, id, group)?;
     let names = Vec::from_iter(group.topics.iter().map(|topic| topic.to_string()));
     let Some(leaders) = leaders(cluster, &names)? else { return Ok(()) };
-    let (mut places, mut unsettled) = (BTreeMap::new(), group.unsettled.clone());
+    let (mut positions, mut unsettled) = (BTreeMap::new(), group.unsettled.clone());
     let open = leaders.iter().filter(|(key, _)| !group.unsettled.contains(*key));
     let open = open.map(|(key, address)| (address.leader, (key, address.partition)));
     for (leader, own) in by_leader(open) {
@@ -51,19 +51,20 @@ pub(super) fn read(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result
             let answer = cluster.broker(leader)?.send(&request)?;
             // A response without the queues' state may come from a node that isn't upgraded yet.
             let Some(field) = answer.unknown_tagged_fields.get(&MIRROR_TAG) else { return Ok(()) };
-            let Images(images) = Images::decode(field)?;
-            let told = left.split_off(..images.len()).filter(|told| !told.is_empty());
+            let Snapshots(state_snapshots) = Snapshots::decode(field)?;
+            let told = left.split_off(..state_snapshots.len()).filter(|told| !told.is_empty());
             for (&(key, _), found) in
-                told.context("its leader tells other queues")?.iter().zip(images)
+                told.context("its leader tells other queues")?.iter().zip(state_snapshots)
             {
                 match found {
-                    Ok(image) => places.extend(image.map(|image| (key.clone(), image))),
+                    Ok(state_snapshot) => positions
+                        .extend(state_snapshot.map(|state_snapshot| (key.clone(), state_snapshot))),
                     Err(_) => _ = unsettled.insert(key.clone()),
                 }
             }
         }
     }
-    group.places = places;
+    group.positions = positions;
     group.unsettled = unsettled;
     group.lags = None;
     Ok(())
@@ -96,9 +97,11 @@ fn read_starts(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result<()>
                 // then take records that the share group has finished for unfinished ones.
                 let is_exact = !partition.unknown_tagged_fields.contains_key(&QUEUE_STATE_TAG);
                 known.extend(lag.filter(|lag| is_exact && *lag >= 0).map(|lag| (key.clone(), lag)));
-                let place =
-                    Image { has_run: group.has_members, ..Image::at(partition.start_offset) };
-                group.places.insert(key, place);
+                let position = StateSnapshot {
+                    has_run: group.has_members,
+                    ..StateSnapshot::at(partition.start_offset)
+                };
+                group.positions.insert(key, position);
             }
         }
         group.topics.insert(name);
@@ -129,25 +132,30 @@ pub(super) fn write(
     target: &mut Cluster,
     id: &str,
     here: &Group,
-    new: Vec<(Key, Image)>,
+    new: Vec<(Key, StateSnapshot)>,
 ) -> Result<()> {
     let unread = new.iter().filter(|((topic, _), _)| !here.topics.contains(topic));
-    let unread = BTreeMap::from_iter(unread.map(|(key, image)| (key.clone(), image.start)));
+    let unread = BTreeMap::from_iter(
+        unread.map(|(key, state_snapshot)| (key.clone(), state_snapshot.start)),
+    );
     if !unread.is_empty() {
         let request = AlterShareGroupOffsetsRequest::default();
         send_starts(target, id, &unread, request.with_unknown_tagged_field(MIRROR_TAG, "".into()))?;
     }
     let leaders =
         leaders(target, &topic_names(new.iter().map(|(key, _)| key)))?.unwrap_or_default();
-    let imports = new.into_iter().map(|(key, image)| {
+    let imports = new.into_iter().map(|(key, state_snapshot)| {
         let QueueAddress { leader, partition } =
             *leaders.get(&key).context("one of its topics is gone")?;
-        let replaces = here.places.get(&key).map(|position| position.print);
-        Ok((leader, Import { partition, replaces, image }))
+        let replaces = here.positions.get(&key).map(|position| position.print);
+        Ok((leader, Import { partition, replaces, state_snapshot }))
     });
     for (leader, all) in by_leader(imports.collect::<Result<Vec<_>>>()?.into_iter()) {
-        let largest = all.iter().map(|import| import.image.lanes.len()).fold(1, usize::max);
-        for some in all.chunks((QUEUE_IMAGE_BYTES_MAX / largest).clamp(1, QUEUES_PER_REQUEST)) {
+        let largest =
+            all.iter().map(|import| import.state_snapshot.levels.len()).fold(1, usize::max);
+        for some in
+            all.chunks((QUEUE_STATE_SNAPSHOT_BYTES_MAX / largest).clamp(1, QUEUES_PER_REQUEST))
+        {
             import(target, leader, id, some)?;
         }
     }

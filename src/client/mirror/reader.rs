@@ -145,7 +145,7 @@ impl Feed {
         check(fetched.code.0, None)?;
         let complete_at_ms = self.stream.complete_at_ms.load(Ordering::Relaxed);
         self.cursor.safe_since_ms = self.cursor.safe_since_ms.max(complete_at_ms);
-        let Some(excerpt) = self.cursor.take(fetched, now_ms)? else {
+        let Some(copied_range) = self.cursor.take(fetched, now_ms)? else {
             let is_stuck = must_move && !fetched.bytes().is_empty();
             ensure!(!is_stuck, "the batches for offset {} make no sense", fetched.from);
             return Ok(false);
@@ -154,7 +154,7 @@ impl Feed {
             probe.check()?;
             self.open_until = fetched.end;
         }
-        let load = flow.load(self.stream.clone(), excerpt, self.cursor.end);
+        let load = flow.load(self.stream.clone(), copied_range, self.cursor.end);
         ensure!(self.writer.send(load).is_ok(), "its writer has ended");
         Ok(true)
     }

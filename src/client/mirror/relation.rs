@@ -6,7 +6,7 @@
 //! has finished there all records that it has finished in the other one, unless that could undo a
 //! reset.
 
-use hutong_protocol::kafka::mirror_fields::Image;
+use hutong_protocol::kafka::mirror_fields::StateSnapshot;
 
 /// The relation between a group's positions at the source and at the target, in one partition. The
 /// variants are ordered from harmless to serious.
@@ -36,9 +36,14 @@ pub enum Relation {
 
 /// Compares a group's position at the source with its position at the target. `log_start` is the
 /// partition's start offset.
-pub(super) fn judge(source: &Image, target: Option<&Image>, log_start: i64) -> Relation {
+pub(super) fn judge(
+    source: &StateSnapshot,
+    target: Option<&StateSnapshot>,
+    log_start: i64,
+) -> Relation {
     let Some(target) = target else { return Relation::Outdated };
-    let covers = |one: &Image, other: &Image| one.start.max(log_start) >= other.seen;
+    let covers =
+        |one: &StateSnapshot, other: &StateSnapshot| one.start.max(log_start) >= other.seen;
     let has_changed = target.has_run || target.is_reset;
     match target.copied {
         Some(copied) if copied == source.print && has_changed => Relation::Moved,

@@ -167,15 +167,15 @@ impl Mirror {
     /// Fails only if the target doesn't accept mirrored topics. Any other failure is printed as a
     /// warning, and retried later.
     pub fn step(&mut self) -> Result<bool> {
-        let needs_audit = self.partitions.collect(&mut self.notes);
+        let needs_prefix_check = self.partitions.collect(&mut self.notes);
         let now = Instant::now();
         if now < self.not_before {
             return Ok(false);
         }
         let done = if now >= self.next_round {
             self.round()
-        } else if needs_audit {
-            self.audit()
+        } else if needs_prefix_check {
+            self.check_prefixes()
         } else {
             return Ok(false);
         };
@@ -242,7 +242,7 @@ impl Mirror {
     }
 
     /// Gives new streams to the partitions that have failed since the last round.
-    fn audit(&mut self) -> Result<()> {
+    fn check_prefixes(&mut self) -> Result<()> {
         let topics = self.pair.survey(&self.options.is_wanted)?;
         self.guard(&topics)?;
         self.start_streams(&topics);
@@ -444,8 +444,8 @@ impl Mirror {
     pub fn stopped(&self) -> usize {
         // `progress` is only as new as the last round, and an audit may have stopped more
         // partitions since.
-        let audited = self.partitions.slots.values().filter(|slot| slot.is_stopped()).count();
-        audited.max(self.progress.iter().map(|progress| progress.stopped).sum())
+        let checked = self.partitions.slots.values().filter(|slot| slot.is_stopped()).count();
+        checked.max(self.progress.iter().map(|progress| progress.stopped).sum())
     }
 }
 

@@ -60,7 +60,7 @@ pub(super) struct Flow {
 /// limit until they are dropped.
 pub(super) struct Load {
     pub stream: Arc<Stream>,
-    pub excerpt: Bytes,
+    pub copied_range: Bytes,
     /// The partition's end offset at the target after these batches are written.
     pub end: i64,
     flow: Arc<Flow>,
@@ -94,11 +94,16 @@ impl Flow {
 
     /// Waits until the queued writes are below the memory limit, and then charges this excerpt to
     /// that limit.
-    pub(super) fn load(self: &Arc<Flow>, stream: Arc<Stream>, excerpt: Bytes, end: i64) -> Load {
+    pub(super) fn load(
+        self: &Arc<Flow>,
+        stream: Arc<Stream>,
+        copied_range: Bytes,
+        end: i64,
+    ) -> Load {
         let waiting = self.waiting_bytes.lock().unwrap_or_else(PoisonError::into_inner);
         let waiting = self.has_room.wait_while(waiting, |bytes| *bytes >= BYTES_MAX);
-        *waiting.unwrap_or_else(PoisonError::into_inner) += excerpt.len() + LOAD_BYTES;
-        Load { stream, excerpt, end, flow: self.clone() }
+        *waiting.unwrap_or_else(PoisonError::into_inner) += copied_range.len() + LOAD_BYTES;
+        Load { stream, copied_range, end, flow: self.clone() }
     }
 }
 
@@ -108,6 +113,6 @@ impl Drop for Load {
         if *waiting >= BYTES_MAX {
             self.flow.has_room.notify_all();
         }
-        *waiting -= self.excerpt.len() + LOAD_BYTES;
+        *waiting -= self.copied_range.len() + LOAD_BYTES;
     }
 }

@@ -14,7 +14,7 @@ use super::stream::{Flow, Load};
 use super::survey::{Ends, Part, by_leader};
 use crate::cluster::{Cluster, Dialer};
 use crate::connection::{Connection, check};
-use hutong_protocol::kafka::mirror::{Excerpt, FROM_BYTES, MIRROR_ACKS};
+use hutong_protocol::kafka::mirror::{CopiedRange, FROM_BYTES, MIRROR_ACKS};
 
 /// Once a Produce request has this many bytes, no further batches are added to it.
 const REQUEST_BYTES: usize = 4 << 20;
@@ -27,19 +27,19 @@ pub(super) fn run(dialer: &Dialer, queue: &Receiver<Load>, flow: &Arc<Flow>) {
     let goes_on = |load: &Load| load.stream.goes_on();
     let mut connection = None;
     while let Some(first) = queue.iter().find(goes_on) {
-        let (mut bytes, mut loads) = (first.excerpt.len(), vec![first]);
+        let (mut bytes, mut loads) = (first.copied_range.len(), vec![first]);
         while bytes < REQUEST_BYTES
             && let Some(load) = queue.try_iter().find(goes_on)
         {
-            bytes += load.excerpt.len();
+            bytes += load.copied_range.len();
             loads.push(load);
         }
         let all =
-            Vec::from_iter(loads.iter().map(|load| (&load.stream.part, load.excerpt.clone())));
+            Vec::from_iter(loads.iter().map(|load| (&load.stream.part, load.copied_range.clone())));
         let open = connection.take().map_or_else(|| dialer.open(), Ok);
         let outcomes = open.and_then(|open| write(connection.insert(open), &all));
         for (at, load) in loads.iter().enumerate() {
-            let bytes = (load.excerpt.len() - FROM_BYTES) as u64;
+            let bytes = (load.copied_range.len() - FROM_BYTES) as u64;
             match outcomes.as_ref().and_then(|all| all[at].as_ref()) {
                 Ok(()) => {
                     flow.written_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -54,12 +54,12 @@ pub(super) fn run(dialer: &Dialer, queue: &Receiver<Load>, flow: &Arc<Flow>) {
 /// Sends batches for several partitions in one Produce request. Returns the outcome for each entry
 /// of `all`.
 fn write(connection: &mut Connection, all: &[(&Part, Bytes)]) -> Result<Vec<Result<()>>> {
-    let topics = all.iter().map(|(part, excerpt)| {
+    let topics = all.iter().map(|(part, copied_range)| {
         let data = PartitionProduceData::default().with_index(part.number());
         TopicProduceData::default()
             .with_name(part.topic().clone())
             .with_topic_id(part.copy.map(|location| location.topic_id).unwrap_or_default())
-            .with_partition_data(vec![data.with_records(Some(excerpt.clone()))])
+            .with_partition_data(vec![data.with_records(Some(copied_range.clone()))])
     });
     let request = ProduceRequest::default().with_acks(MIRROR_ACKS).with_timeout_ms(TIMEOUT_MS);
     let answer = connection.send(&request.with_topic_data(topics.collect()))?;
@@ -77,7 +77,7 @@ pub fn trim<'a>(target: &mut Cluster, all: impl Iterator<Item = (&'a Part, Ends)
     let behind =
         all.filter(|(_, ends)| ends.start < ends.source_start && ends.source_start <= ends.end);
     let moves = behind.filter_map(|(part, ends)| {
-        Some((part.copy?.leader, (part, Excerpt::new(ends.source_start, 0).finish())))
+        Some((part.copy?.leader, (part, CopiedRange::new(ends.source_start, 0).finish())))
     });
     let done = by_leader(moves).into_iter().map(|(leader, own)| -> Result<()> {
         write(target.broker(leader)?, &own)?.into_iter().collect()

@@ -17,10 +17,10 @@ use crate::cluster::Cluster;
 use crate::connection::check;
 use crate::group::coordinator::{Committed, group_id};
 use crate::records::leaders::Leaders;
-use hutong_protocol::kafka::job_fields::{JobList, SENT_TAG, SPANS_MAX, SentLetters, bookmark_of};
+use hutong_protocol::kafka::job_fields::{JobList, RANGES_MAX, SENT_TAG, SentLetters, bookmark_of};
 
 /// How many letters of a partition can be sent before their turn.
-const SINGLES_MAX: usize = SPANS_MAX / 2;
+const SINGLES_MAX: usize = RANGES_MAX / 2;
 
 /// A bookmark as its coordinator has described it. The default is one that doesn't exist.
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ impl Bookmark {
         if let Some(start) = start
             && queue.is_some_and(|queue| queue.state.is_some())
             && let Some(mut lists) =
-                job_lists(cluster, &self.id, std::slice::from_ref(at), Some(start), SPANS_MAX)?
+                job_lists(cluster, &self.id, std::slice::from_ref(at), Some(start), RANGES_MAX)?
         {
             match lists.0.remove(0) {
                 Ok(list) => sent = gaps(start, &list),
@@ -70,7 +70,7 @@ impl Bookmark {
 fn gaps(start: i64, list: &JobList) -> Vec<Range<i64>> {
     let end = (!list.has_more).then_some(list.end..list.end);
     let (mut next, mut all) = (start, Vec::new());
-    for offsets in list.spans.iter().map(|span| span.offsets.clone()).chain(end) {
+    for offsets in list.ranges.iter().map(|range| range.offsets.clone()).chain(end) {
         all.extend((next < offsets.start).then_some(next..offsets.start));
         next = next.max(offsets.end);
     }

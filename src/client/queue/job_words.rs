@@ -1,10 +1,10 @@
 //! Says what has happened to a job, and what happens next. Commands and the web UI use these words.
 
-use hutong_protocol::kafka::job_fields::{Fate, JobList, JobSpan, JobState};
+use hutong_protocol::kafka::job_fields::{Fate, JobList, JobRange, JobState};
 
 /// The state of a job in one word, as in the counts of a queue.
-pub fn state_name(span: &JobSpan) -> &'static str {
-    match span.state {
+pub fn state_name(range: &JobRange) -> &'static str {
+    match range.state {
         JobState::Ready => "ready",
         JobState::Locked { .. } => "locked",
         JobState::Delayed { .. } | JobState::BehindKey { .. } => "waiting",
@@ -15,18 +15,18 @@ pub fn state_name(span: &JobSpan) -> &'static str {
 }
 
 /// When a job that waits for a time is delivered next, in milliseconds since 1970.
-pub fn next_try(span: &JobSpan) -> Option<i64> {
-    if let JobState::Delayed { due } = span.state { Some(due) } else { None }
+pub fn next_try(range: &JobRange) -> Option<i64> {
+    if let JobState::Delayed { due } = range.state { Some(due) } else { None }
 }
 
 /// A sentence about a job, or about a range of unlisted offsets. `list` has the queue's rules.
-pub(super) fn in_words(span: &JobSpan, list: &JobList) -> String {
-    let (first, last) = (span.offsets.start, span.offsets.end - 1);
+pub(super) fn in_words(range: &JobRange, list: &JobList) -> String {
+    let (first, last) = (range.offsets.start, range.offsets.end - 1);
     // A change of leaders during the last delivery adds one.
-    let (deliveries, max) = (u32::from(span.deliveries), list.deliveries_max);
+    let (deliveries, max) = (u32::from(range.deliveries), list.deliveries_max);
     let failed = format!("has failed {deliveries} of {} times", max.max(deliveries));
     let left = |until: i64| time_in_words(until.saturating_sub(list.now));
-    let when = match span.state {
+    let when = match range.state {
         JobState::Unlisted { floor, .. } => {
             let subject = match first == last {
                 true => format!("offset {first} is"),

@@ -16,7 +16,7 @@ use super::job_words::in_words;
 use super::leaders::{Led, job_lists};
 use crate::cluster::{Cluster, Key};
 use crate::records::Record;
-use hutong_protocol::kafka::job_fields::{Fate, JobList, JobSpan, JobState, Sorting};
+use hutong_protocol::kafka::job_fields::{Fate, JobList, JobRange, JobState, Sorting};
 use hutong_protocol::kafka::mirror_fields::QUEUES_PER_REQUEST;
 use hutong_protocol::kafka::queue_headers::{due_of, passes, priority_of};
 
@@ -39,7 +39,7 @@ pub struct Choice<'a> {
 #[derive(Debug)]
 pub struct Job<T> {
     pub key: Key,
-    pub span: JobSpan,
+    pub job_range: JobRange,
     /// How often the group delivers a job.
     pub deliveries_max: u32,
     /// Says what has happened to the job, and what happens next.
@@ -76,7 +76,7 @@ struct Rank {
 
 /// The first jobs so far.
 struct Found<T> {
-    jobs: BTreeMap<Rank, (JobSpan, Option<T>)>,
+    jobs: BTreeMap<Rank, (JobRange, Option<T>)>,
     max: usize,
     has_more: bool,
 }
@@ -89,10 +89,10 @@ impl<T> Found<T> {
         !is_full || self.jobs.last_key_value().is_some_and(|(last, _)| rank < *last)
     }
 
-    fn add(&mut self, rank: Rank, span: JobSpan, record: impl FnOnce() -> Option<T>) -> bool {
+    fn add(&mut self, rank: Rank, job_range: JobRange, record: impl FnOnce() -> Option<T>) -> bool {
         let is_taken = self.takes(rank);
         if is_taken {
-            self.jobs.insert(rank, (span, record()));
+            self.jobs.insert(rank, (job_range, record()));
             if self.jobs.len() > self.max {
                 self.jobs.pop_last();
             }
@@ -116,20 +116,28 @@ pub fn jobs<T>(
     let has_more = has_more || lists.iter().any(|(_, list)| list.has_more);
     let mut found = Found { jobs: BTreeMap::new(), max: choice.count, has_more };
     let ranked = lists.iter().enumerate().flat_map(|(partition, (_, list))| {
-        list.spans.iter().map(move |span| {
-            let is_behind_delivered = choice.from.is_none() && span.deliveries == 0;
-            (Rank { is_behind_delivered, partition, offset: span.offsets.start, range: None }, span)
+        list.ranges.iter().map(move |job_range| {
+            let is_behind_delivered = choice.from.is_none() && job_range.deliveries == 0;
+            (
+                Rank {
+                    is_behind_delivered,
+                    partition,
+                    offset: job_range.offsets.start,
+                    range: None,
+                },
+                job_range,
+            )
         })
     });
     let mut ranked = Vec::from_iter(ranked);
     ranked.sort_by_key(|(rank, _)| *rank);
-    for (rank, span) in ranked {
+    for (rank, job_range) in ranked {
         if !found.takes(rank) {
             break;
         }
-        let JobState::Unlisted { priority, .. } = span.state else {
-            for offset in span.offsets.clone() {
-                let one = JobSpan { offsets: offset..offset + 1, ..*span };
+        let JobState::Unlisted { priority, .. } = job_range.state else {
+            for offset in job_range.offsets.clone() {
+                let one = JobRange { offsets: offset..offset + 1, ..*job_range };
                 if !found.add(Rank { offset, ..rank }, one, || None) {
                     break;
                 }
@@ -137,12 +145,12 @@ pub fn jobs<T>(
             continue;
         };
         let (at, list) = &lists[rank.partition];
-        let mut next = span.offsets.start;
+        let mut next = job_range.offsets.start;
         if let Some(sorting) = list.sorting.as_ref().filter(|_| Instant::now() < choice.until) {
-            let scanned = next..span.offsets.end.min(next + SCAN_OFFSETS_MAX);
+            let scanned = next..job_range.offsets.end.min(next + SCAN_OFFSETS_MAX);
             let read = at.read(cluster, scanned, sorting.committed_only, choice.until, |record| {
                 let rank = Rank { offset: record.offset, ..rank };
-                let job = job_of(record, span.state, sorting, list.now);
+                let job = job_of(record, job_range.state, sorting, list.now);
                 next = record.offset + 1;
                 match job.is_none_or(|job| found.add(rank, job, || Some(show(record)))) {
                     true => ControlFlow::Continue(()),
@@ -151,8 +159,8 @@ pub fn jobs<T>(
             });
             next = read.unwrap_or(next);
         }
-        if next < span.offsets.end {
-            let rest = JobSpan { offsets: next..span.offsets.end, ..*span };
+        if next < job_range.offsets.end {
+            let rest = JobRange { offsets: next..job_range.offsets.end, ..*job_range };
             found.add(Rank { offset: next, range: Some(priority), ..rank }, rest, || None);
         }
     }
@@ -161,10 +169,10 @@ pub fn jobs<T>(
             add_records(cluster, at, partition, &mut found, choice.until, &show);
         }
     }
-    let first = found.jobs.into_iter().map(|(rank, (span, record))| {
+    let first = found.jobs.into_iter().map(|(rank, (job_range, record))| {
         let (at, list) = &lists[rank.partition];
-        let (words, deliveries_max) = (in_words(&span, list), list.deliveries_max);
-        Job { key: at.key.clone(), span, deliveries_max, words, record }
+        let (words, deliveries_max) = (in_words(&job_range, list), list.deliveries_max);
+        Job { key: at.key.clone(), job_range, deliveries_max, words, record }
     });
     let all = || lists.iter().map(|(_, list)| list);
     let letter_topic = |list: &JobList| match &list.fate {
@@ -222,7 +230,12 @@ fn ask_leaders(
 }
 
 /// The job that a record in a range of `unlisted` offsets is, if it is one.
-fn job_of(record: &Record<'_>, unlisted: JobState, sorting: &Sorting, now: i64) -> Option<JobSpan> {
+fn job_of(
+    record: &Record<'_>,
+    unlisted: JobState,
+    sorting: &Sorting,
+    now: i64,
+) -> Option<JobRange> {
     let JobState::Unlisted { priority, floor } = unlisted else { return None };
     let highest = usize::from(sorting.priorities.saturating_sub(1));
     let own = if floor.is_some() || sorting.has_due_times { due_of(record) } else { 0 };
@@ -233,7 +246,7 @@ fn job_of(record: &Record<'_>, unlisted: JobState, sorting: &Sorting, now: i64) 
     let due =
         own.max(if is_delayed { record.timestamp.saturating_add(sorting.delay_ms) } else { 0 });
     let state = if due > now { JobState::Delayed { due } } else { JobState::Ready };
-    is_job.then_some(JobSpan { offsets: record.offset..record.offset + 1, deliveries: 0, state })
+    is_job.then_some(JobRange { offsets: record.offset..record.offset + 1, deliveries: 0, state })
 }
 
 /// Fetches the records that the jobs of one partition lack.

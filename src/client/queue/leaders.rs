@@ -73,18 +73,18 @@ impl Led {
     }
 }
 
-/// Asks a leader for the first `spans` ranges of jobs in some of its partitions. It answers for the
-/// first one at least. `None` if the broker doesn't list jobs.
+/// Asks a leader for the first `ranges` ranges of jobs in some of its partitions. It answers for
+/// the first one at least. `None` if the broker doesn't list jobs.
 pub(super) fn job_lists(
     cluster: &mut Cluster,
     group: &str,
     partitions: &[Led],
     from: Option<i64>,
-    spans: usize,
+    ranges: usize,
 ) -> Result<Option<JobLists>> {
     let named = partitions.iter().map(Led::named).collect();
     let queues = Wanted { group: group.to_owned(), partitions: named };
-    let wanted = JobsWanted { queues, from, spans: spans.try_into().unwrap_or(u16::MAX) };
+    let wanted = JobsWanted { queues, from, ranges: ranges.try_into().unwrap_or(u16::MAX) };
     let request = DescribeShareGroupOffsetsRequest::default()
         .with_unknown_tagged_field(JOBS_TAG, wanted.encode().into());
     let answer = cluster.broker(partitions[0].leader)?.send(&request)?;

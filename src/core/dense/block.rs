@@ -8,8 +8,8 @@
 use std::ops::Range;
 
 use crate::dense::gather::LINE_BYTES;
+use crate::journal::buffer::align_up;
 use crate::journal::format::checksum;
-use crate::journal::page::align_up;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SMALL_RUN_BYTES};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};

@@ -6,10 +6,10 @@
 
 use crate::dense::block::{Block, SEAL_BYTES};
 use crate::dense::cleaned::Cleaned;
-use crate::dense::remains::Remains;
+use crate::dense::dead_extents::DeadExtents;
+use crate::journal::buffer::align_up;
 use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::format::checksum;
-use crate::journal::page::align_up;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader};
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
@@ -63,7 +63,7 @@ pub struct Directory {
     pub blocks: Vec<(PartitionKey, Block)>,
     pub cleaned: Vec<(PartitionKey, Cleaned)>,
     /// The parts of the file that must be erased. Only a kept segment has any.
-    pub remains: Option<Remains>,
+    pub dead_extents: Option<DeadExtents>,
     /// Whether one copy of the directory or of the footer is damaged.
     pub is_frail: bool,
 }
@@ -75,7 +75,7 @@ pub(crate) type ReadAt<'a> = &'a mut dyn FnMut(u64, &mut [u8]) -> Result<(), Str
 #[derive(Clone, Copy)]
 struct Footer {
     class: Class,
-    has_remains: bool,
+    has_dead_extents: bool,
     directory_crc: u32,
     directory_bytes: u64,
     cluster_tag: ClusterTag,
@@ -91,7 +91,7 @@ impl Directory {
             file_bytes: 0,
             blocks,
             cleaned: Vec::new(),
-            remains: None,
+            dead_extents: None,
             is_frail: false,
         }
     }
@@ -110,7 +110,7 @@ impl Directory {
         Some(Directory {
             blocks: self.blocks.drain(..block_count).collect(),
             cleaned: self.cleaned.drain(..cleaned_count).collect(),
-            remains: self.remains.clone(),
+            dead_extents: self.dead_extents.clone(),
             ..*self
         })
     }
@@ -140,12 +140,12 @@ impl Directory {
             lines.extend(key.0.to_le_bytes());
             cleaned.encode(&mut lines);
         }
-        if let Some(remains) = &self.remains {
-            remains.encode(&mut lines);
+        if let Some(dead_extents) = &self.dead_extents {
+            dead_extents.encode(&mut lines);
         }
-        let has_remains = self.remains.is_some().into();
+        let has_dead_extents = self.dead_extents.is_some().into();
         lines.resize(align_up(lines.len()), 0);
-        let mut footer = [MAGIC, [0; 4], [VERSION, self.class as u8, has_remains, 0]].concat();
+        let mut footer = [MAGIC, [0; 4], [VERSION, self.class as u8, has_dead_extents, 0]].concat();
         footer.extend(group.0.to_le_bytes());
         footer.extend(self.file.0.to_le_bytes());
         footer.extend(checksum(&lines).to_le_bytes());
@@ -185,7 +185,11 @@ impl Directory {
             ..Directory::new(file, class, Vec::new())
         };
         directory
-            .decode(&mut Reader::new(&lines), end - 2 * footer.directory_bytes, footer.has_remains)
+            .decode(
+                &mut Reader::new(&lines),
+                end - 2 * footer.directory_bytes,
+                footer.has_dead_extents,
+            )
             .map_err(|why| format!("its directory is wrong: {why}"))?;
         Ok(directory)
     }
@@ -194,7 +198,7 @@ impl Directory {
         &mut self,
         reader: &mut Reader<'_>,
         blocks_end: u64,
-        has_remains: bool,
+        has_dead_extents: bool,
     ) -> Result<(), DecodeError> {
         let (file, is_kept) = (self.file, self.class.is_kept());
         let segment_bytes = if is_kept { reader.u64()?.min(blocks_end) } else { 0 };
@@ -215,8 +219,8 @@ impl Directory {
         for _ in 0..reader.u32()? {
             self.cleaned.push((PartitionKey(reader.u32()?), Cleaned::decode(reader)?));
         }
-        if is_kept && has_remains {
-            self.remains = Some(Remains::decode(reader, segment_bytes)?);
+        if is_kept && has_dead_extents {
+            self.dead_extents = Some(DeadExtents::decode(reader, segment_bytes)?);
         }
         Ok(())
     }
@@ -247,7 +251,7 @@ impl Footer {
         if reader.array()? != MAGIC || reader.u32()? != checksum(reader.rest) {
             return Err(DecodeError::Inconsistent("its checksum doesn't match".into()));
         }
-        let [version, tag, has_remains, _] = reader.array()?;
+        let [version, tag, has_dead_extents, _] = reader.array()?;
         if version != VERSION {
             return Err(DecodeError::UnknownVersion(version));
         }
@@ -256,10 +260,10 @@ impl Footer {
         if (reader.u32()?, reader.u32()?) != (group.0, file.0) {
             return Err(DecodeError::Inconsistent("it belongs to another file".into()));
         }
-        let has_remains = has_remains != 0;
+        let has_dead_extents = has_dead_extents != 0;
         Ok(Footer {
             class,
-            has_remains,
+            has_dead_extents,
             directory_crc: reader.u32()?,
             directory_bytes: reader.u64()?,
             cluster_tag: ClusterTag(reader.u32()?),

@@ -8,8 +8,8 @@ use std::ops::Range;
 
 use crate::dense::block::Block;
 use crate::dense::format::ReadAt;
+use crate::journal::buffer::{Buffer, align_up};
 use crate::journal::format::{checksum, u32_at};
-use crate::journal::page::{Page, align_up};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::{DENSE_CACHE_BYTES, ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
 use hutong_protocol::model::ids::PartitionKey;
@@ -69,9 +69,9 @@ impl Memory for Vec<u8> {
 
 /// A block for consumers is gathered in a buffer, so that its batches are sent without another
 /// copy.
-impl Memory for Page {
+impl Memory for Buffer {
     fn with_bytes(bytes: usize) -> Self {
-        Page::build(align_up(bytes), |into| into[bytes..].fill(0))
+        Buffer::build(align_up(bytes), |into| into[bytes..].fill(0))
     }
 
     fn all(&mut self) -> &mut [u8] {

@@ -11,7 +11,7 @@ use indexmap::IndexMap;
 use rustc_hash::FxBuildHasher;
 
 use crate::dense::block::bytes_of;
-use crate::dense::remains::Remains;
+use crate::dense::dead_extents::DeadExtents;
 use crate::dense::{Block, Class, Cleaned, Directory};
 use crate::journal::source::{GroupFiles, SegmentSource};
 use hutong_protocol::model::ids::{DenseId, PartitionKey, SegmentId};
@@ -109,8 +109,8 @@ impl Manifest {
             let mut read = |at, into: &mut [u8]| source.read_dense(files.group, file, at, into);
             match Directory::read(files.group, file, bytes, &mut read).inspect(&mut visit) {
                 Ok(mut directory) => {
-                    if directory.remains.is_some() && Remains::are_erased(&mut read) {
-                        directory.remains = None;
+                    if directory.dead_extents.is_some() && DeadExtents::are_erased(&mut read) {
+                        directory.dead_extents = None;
                     }
                     manifest.add(directory);
                 }
@@ -137,7 +137,14 @@ impl Manifest {
     /// A large file may be added in several calls, each with all its blocks of some partitions.
     pub fn add(&mut self, directory: Directory) {
         let Directory {
-            file, class, file_bytes: bytes, blocks, cleaned, remains, is_frail, ..
+            file,
+            class,
+            file_bytes: bytes,
+            blocks,
+            cleaned,
+            dead_extents,
+            is_frail,
+            ..
         } = directory;
         let known_rows = self.rows.len();
         let empty = File {
@@ -149,7 +156,7 @@ impl Manifest {
             small_run_bytes: 0,
             tiny_run_bytes: 0,
             is_frail,
-            unerased: remains.map(|remains| remains.segment),
+            unerased: dead_extents.map(|dead_extents| dead_extents.segment),
             deleted: BTreeSet::new(),
             expired: BTreeSet::new(),
             flaws: BTreeMap::new(),
@@ -413,11 +420,11 @@ impl Manifest {
 
     /// Notes a block's flaw. Returns whether the block is still live and the flaw wasn't known.
     pub fn set_flaw(&mut self, key: PartitionKey, block: &Block, flaw: Flaw) -> bool {
-        let is_news = self.parts_of(key, block).next().is_some() && self.flaw(block) < Some(flaw);
-        if is_news && let Some(file) = self.files.get_mut(&block.file) {
+        let is_new = self.parts_of(key, block).next().is_some() && self.flaw(block) < Some(flaw);
+        if is_new && let Some(file) = self.files.get_mut(&block.file) {
             file.flaws.insert(block.at, flaw);
         }
-        is_news
+        is_new
     }
 
     /// The files, by their numbers.

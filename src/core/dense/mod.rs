@@ -23,7 +23,7 @@
 //! - `repair`: puts a damaged block together from the intact batches of two nodes
 //! - `jobs/walk`, `jobs/settler`: read the journal for a job, and track each partition's progress
 //! - `jobs/keep`: makes a dense file of a segment, without a copy
-//! - `remains`, `jobs/erase`: erase the records of compacted topics in a kept segment
+//! - `dead_extents`, `jobs/erase`: erase the records of compacted topics in a kept segment
 //! - `jobs/settle`: copies a range of the journal into files, sorted by partition
 //! - `jobs/rewrite`, `jobs/key_map`, `jobs/outcomes`: merge and compact files. Compaction also
 //!   drops the records of aborted transactions
@@ -33,13 +33,13 @@
 pub mod block;
 pub(crate) mod cached;
 pub mod cleaned;
+pub mod dead_extents;
 pub mod format;
 pub mod gather;
 pub mod jobs;
 pub mod manifest;
 pub mod outline;
 mod reader;
-pub mod remains;
 mod repair;
 pub mod storage;
 pub mod writer;
@@ -47,7 +47,7 @@ pub mod writer;
 pub use block::Block;
 pub use cleaned::Cleaned;
 pub use format::{Class, Directory};
-pub use jobs::{Job, Lane, Report};
+pub use jobs::{Job, JobSlot, Report};
 pub use manifest::Manifest;
 pub use storage::Storage;
 

@@ -32,28 +32,28 @@ struct Batch<'a> {
 
 /// Decides whether another node's batch replaces a batch of the damaged block that looks intact.
 /// `next` is the offset after the previous batch.
-type Rule = fn(own: &BatchHeader, spare: &BatchHeader, next: i64) -> bool;
+type Rule = fn(own: &BatchHeader, salvaged: &BatchHeader, next: i64) -> bool;
 
 const RULES: [Rule; 4] = [
     |_, _, _| false,
     // The damaged block's batch has a wrong base offset.
-    |own, spare, next| own.base_offset != next && spare.base_offset == next,
+    |own, salvaged, next| own.base_offset != next && salvaged.base_offset == next,
     // The damaged block's batch has a wrong leader epoch, or is old data that the disk never
     // overwrote.
-    |_, spare, next| spare.base_offset == next,
+    |_, salvaged, next| salvaged.base_offset == next,
     // Compaction has left gaps, so only the content tells which batches are the same.
-    |own, spare, _| own.crc == spare.crc,
+    |own, salvaged, _| own.crc == salvaged.crc,
 ];
 
 /// The bytes of a damaged block, as far as the disk can read them.
-pub(super) struct Wreck {
+pub(super) struct DamagedBlock {
     key: PartitionKey,
     block: Block,
     extent: Vec<u8>,
     batches: Vec<u8>,
 }
 
-impl Wreck {
+impl DamagedBlock {
     /// Reads a damaged block, with zeros for bad sectors. A scattered block can only be read if its
     /// list of runs is intact.
     pub fn read(
@@ -61,7 +61,7 @@ impl Wreck {
         group: RaftGroupId,
         key: PartitionKey,
         block: Block,
-    ) -> Option<Wreck> {
+    ) -> Option<DamagedBlock> {
         let mut read = |(at, length): (u64, usize)| {
             let mut bytes = vec![0; length];
             let read = |at, into: &mut [u8]| storage.read(group, block.file, at, into);
@@ -82,12 +82,12 @@ impl Wreck {
         } else {
             return None;
         };
-        Some(Wreck { key, block, extent, batches })
+        Some(DamagedBlock { key, block, extent, batches })
     }
 
-    /// The batches of the damaged block that look intact. Their offsets rise, as a `Parcel`
+    /// The batches of the damaged block that look intact. Their offsets rise, as a `BatchRange`
     /// requires.
-    pub fn spares(&self) -> Vec<u8> {
+    pub fn salvaged_batches(&self) -> Vec<u8> {
         let (mut found, mut rest) = (Vec::<Batch<'_>>::new(), &self.batches[..]);
         let mut budget = SEARCH_TIMES_MAX * rest.len();
         while !rest.is_empty() && budget > 0 {
@@ -110,22 +110,24 @@ impl Wreck {
     }
 
     /// Saves as many of the `wanted` offsets as possible, with the help of the batches in
-    /// `parcels`. Returns ranges of offsets, each with all its batches.
+    /// `batch_ranges`. Returns ranges of offsets, each with all its batches.
     pub fn save<'a>(
         self,
         wanted: Range<Offset>,
-        parcels: impl Iterator<Item = &'a [u8]>,
+        batch_ranges: impl Iterator<Item = &'a [u8]>,
     ) -> Vec<(Range<Offset>, Vec<u8>)> {
-        let mut spares = Vec::from_iter(parcels.flat_map(|bytes| {
+        let mut salvaged_batches = Vec::from_iter(batch_ranges.flat_map(|bytes| {
             record_batch::batches(bytes)
                 .map(move |(range, header)| Batch { header, bytes: &bytes[range] })
         }));
-        spares.sort_by_key(|spare| spare.header.base_offset);
+        salvaged_batches.sort_by_key(|salvaged| salvaged.header.base_offset);
         let is_whole = |batches: &Vec<u8>| {
             self.proven(batches).iter().map(Range::len).sum::<usize>() == batches.len()
         };
-        let repaired =
-            RULES.into_iter().filter_map(|rule| self.splice(&spares, rule)).find(is_whole);
+        let repaired = RULES
+            .into_iter()
+            .filter_map(|rule| self.splice(&salvaged_batches, rule))
+            .find(is_whole);
         let bytes = repaired.as_ref().unwrap_or(&self.batches);
         let proven = self.proven(bytes);
         let saved = proven.chunk_by(|range, next| range.end == next.start).filter_map(|places| {
@@ -188,19 +190,21 @@ impl Wreck {
         if seal == u32_at(&self.extent, self.block.stored().end) { intact } else { Vec::new() }
     }
 
-    /// Returns the damaged block's bytes, with batches from another node (`spares`) in the place of
-    /// its damaged ones. `None` if they don't fit.
-    fn splice(&self, spares: &[Batch<'_>], replaces: Rule) -> Option<Vec<u8>> {
+    /// Returns the damaged block's bytes, with batches from another node (`salvaged_batches`) in
+    /// the place of its damaged ones. `None` if they don't fit.
+    fn splice(&self, salvaged_batches: &[Batch<'_>], replaces: Rule) -> Option<Vec<u8>> {
         // The first batches of the block may not be live any more, and so lie before `block.first`.
         let first = intact_batch(&self.batches).map_or(i64::MAX, |own| own.header.base_offset);
         let (mut spliced, mut next) = (Vec::new(), self.block.first.0.min(first));
         while spliced.len() < self.batches.len() {
-            let spare =
-                spares.get(spares.partition_point(|spare| spare.header.last_offset() < next));
+            let salvaged = salvaged_batches.get(
+                salvaged_batches.partition_point(|salvaged| salvaged.header.last_offset() < next),
+            );
             let own = intact_batch(&self.batches[spliced.len()..]);
-            let stays =
-                |own: &Batch<'_>| spare.is_none_or(|new| !replaces(&own.header, &new.header, next));
-            let Batch { header, bytes } = own.filter(stays).or(spare.copied())?;
+            let stays = |own: &Batch<'_>| {
+                salvaged.is_none_or(|new| !replaces(&own.header, &new.header, next))
+            };
+            let Batch { header, bytes } = own.filter(stays).or(salvaged.copied())?;
             spliced.extend_from_slice(bytes);
             next = header.last_offset().saturating_add(1);
         }

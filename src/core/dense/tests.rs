@@ -7,10 +7,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::jobs::Task;
-use super::jobs::copy::{Parcel, Store};
+use super::jobs::copy::{BatchRange, Store};
 use super::jobs::key_map::KeyMap;
 use super::jobs::outcomes::Outcomes;
-use super::jobs::rewrite::{Pieces, Rewrite, Round, Source};
+use super::jobs::rewrite::{OutputFiles, Rewrite, Round, Source};
 use super::reader::BlockReader;
 use super::*;
 use crate::dense::jobs::NewFile;
@@ -37,7 +37,7 @@ struct Node {
     manifest: Manifest,
     aborted: Vec<Aborted>,
     /// How many files a round of compaction may write besides its first one.
-    more_pieces: u32,
+    more_output_files: u32,
     /// After this many reports, the next job stops as if the node had crashed.
     reports_max: Option<usize>,
 }
@@ -113,9 +113,10 @@ impl Node {
     fn store(&mut self, offsets: Range<usize>, batches: Vec<u8>) {
         let offsets = Offset(offsets.start as i64)..Offset(offsets.end as i64);
         let (purged, dropped, batches) = (Offset(0), Offset(0), batches.into());
-        let parcel = Parcel { key: KEY, offsets, max_timestamp: 1, purged, dropped, batches };
+        let batch_range =
+            BatchRange { key: KEY, offsets, max_timestamp: 1, purged, dropped, batches };
         let output = NewFile { file: self.manifest.next_file(), class: Class::Lasting };
-        self.run(Task::Store(Store::new(output, vec![parcel], Vec::new())));
+        self.run(Task::Store(Store::new(output, vec![batch_range], Vec::new())));
     }
 
     /// Runs one round of compaction with room for seven keys. Returns the offset that it has
@@ -136,10 +137,13 @@ impl Node {
         let source =
             Source { key, blocks, period_ms, joined_bytes_max: 300, cleaned, round, outcomes };
         let output = NewFile { file: self.manifest.next_file(), class: Class::Compacted };
-        let pieces =
-            Pieces { bytes: 200, last: self.manifest.skip_files(self.more_pieces), room: 0 };
+        let output_files = OutputFiles {
+            bytes: 200,
+            last: self.manifest.skip_files(self.more_output_files),
+            room: 0,
+        };
         let task = Rewrite::new(output, vec![source], KeyMap::new(1, 7), false);
-        self.run(Task::Rewrite(task.in_pieces(pieces, 0)));
+        self.run(Task::Rewrite(task.in_output_files(output_files, 0)));
         self.manifest.cleaned(KEY).unwrap().until()
     }
 
@@ -232,8 +236,8 @@ fn the_saved_batches_of_a_compacted_block_fit_those_of_a_node_that_has_compacted
         node.manifest.set_flaw(KEY, &block, manifest::Flaw::Rotten);
 
         let as_indexes = |offsets: Range<Offset>| offsets.start.0 as usize..offsets.end.0 as usize;
-        let wreck = repair::Wreck::read(&mut node, GROUP, KEY, block).unwrap();
-        for (offsets, batches) in wreck.save(block.first..block.next, std::iter::empty()) {
+        let damaged_block = repair::DamagedBlock::read(&mut node, GROUP, KEY, block).unwrap();
+        for (offsets, batches) in damaged_block.save(block.first..block.next, std::iter::empty()) {
             node.store(as_indexes(offsets), batches);
         }
         for missing in node.manifest.missing(KEY, block.first..block.next) {
@@ -247,7 +251,7 @@ fn the_saved_batches_of_a_compacted_block_fit_those_of_a_node_that_has_compacted
 }
 
 #[test]
-fn a_round_counts_as_undone_where_an_older_file_stands_in_for_a_lost_piece() {
+fn a_round_counts_as_undone_where_an_older_file_stands_in_for_a_lost_output_file() {
     let mut old = compacted_file(1, 0..20);
     old.cleaned[0].1.rounds[0].until = Offset(20);
     let (first, second) = (compacted_file(2, 0..20), compacted_file(3, 20..50));
@@ -280,23 +284,23 @@ proptest! {
     }
 
     #[test]
-    fn a_pass_that_reports_early_or_late_leaves_the_manifest_that_a_start_finds(
+    fn a_settle_job_that_reports_early_or_late_leaves_the_manifest_that_a_start_finds(
         ranges in vec((0..20i64, 1..12i64), 2..6),
-        pass in any::<prop::sample::Index>(),
+        job in any::<prop::sample::Index>(),
         reports_at in any::<prop::sample::Index>(),
     ) {
         let files = (1..).zip(ranges).map(|(id, (at, count))| compacted_file(id, at..at + count));
         let mut files: Vec<Directory> = files.collect();
-        let (pass, reports_at) = (pass.index(files.len()), reports_at.index(files.len()));
-        files[pass].cleaned.clear();
+        let (job, reports_at) = (job.index(files.len()), reports_at.index(files.len()));
+        files[job].cleaned.clear();
         let at_start = manifest_of(&files);
-        let pass = files.remove(pass);
-        files.insert(reports_at, pass.clone());
+        let job = files.remove(job);
+        files.insert(reports_at, job.clone());
         let running = manifest_of(&files);
         let blocks = running.blocks_from(KEY, Offset(0));
         prop_assert_eq!(blocks, at_start.blocks_from(KEY, Offset(0)));
         prop_assert_eq!(running.cleaned(KEY), at_start.cleaned(KEY));
-        let dirty = blocks.iter().find(|block| block.file == pass.file);
+        let dirty = blocks.iter().find(|block| block.file == job.file);
         let until = running.cleaned(KEY).unwrap().until();
         prop_assert_eq!(until, dirty.map_or(Offset(50), |block| block.first));
     }
@@ -341,10 +345,10 @@ proptest! {
     #[test]
     fn rounds_that_are_too_small_or_cut_short_leave_the_last_value_of_each_key(
         batches in vec(vec((0..20u8, any::<bool>()), 1..15), 1..12),
-        more_pieces in 0..6u32,
+        more_output_files in 0..6u32,
         crashes in vec(prop::option::of(1..4usize), 0..6),
     ) {
-        let (mut node, mut end) = (Node { more_pieces, ..Node::default() }, 0);
+        let (mut node, mut end) = (Node { more_output_files, ..Node::default() }, 0);
         for records in &batches {
             node.store(end..end + records.len(), batch(end, records));
             end += records.len();
@@ -370,6 +374,6 @@ proptest! {
         };
         let expected: Vec<_> = (0..end).filter(stays).map(|at| (at, all[at].0)).collect();
         prop_assert_eq!(node.records().unwrap(), expected);
-        prop_assert!(node.files.len() as u32 <= 1 + more_pieces);
+        prop_assert!(node.files.len() as u32 <= 1 + more_output_files);
     }
 }

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use crate::dense::{Block, Class, Cleaned, Directory, Storage};
+use crate::journal::buffer::align_up;
 use crate::journal::cluster_tag::ClusterTag;
-use crate::journal::page::align_up;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, ENTRY_ALIGN_BYTES};
 use hutong_protocol::model::failure::IoFailure;

@@ -7,13 +7,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use hutong_memory::loan::{Lender, lend};
+use hutong_memory::borrowed::{Lender, lend};
 
 use crate::journal::Journal;
+use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
 use crate::journal::lent::{LentEntries, overlay};
 use crate::journal::older::OlderEntry;
-use crate::journal::page::Page;
 use crate::journal::recent::RecentEntry;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
@@ -64,26 +64,26 @@ pub(super) struct Lending {
 /// An entry anywhere in the cache.
 pub(crate) struct CachedEntry<'a> {
     pub position: Position,
-    pub page: &'a Page,
+    pub buffer: &'a Buffer,
     /// The entry's bytes in the buffer. They may lack its padding, which is all zeros.
     pub place: Range<usize>,
 }
 
 impl<'a> From<&'a OlderEntry> for CachedEntry<'a> {
-    fn from(OlderEntry { position, page, at, bytes, .. }: &'a OlderEntry) -> Self {
-        CachedEntry { position: *position, page, place: *at as usize..(at + bytes) as usize }
+    fn from(OlderEntry { position, buffer, at, bytes, .. }: &'a OlderEntry) -> Self {
+        CachedEntry { position: *position, buffer, place: *at as usize..(at + bytes) as usize }
     }
 }
 
 impl<'a> From<&'a RecentEntry> for CachedEntry<'a> {
-    fn from(RecentEntry { position, page, .. }: &'a RecentEntry) -> Self {
-        CachedEntry { position: *position, page, place: 0..page.bytes().len() }
+    fn from(RecentEntry { position, buffer, .. }: &'a RecentEntry) -> Self {
+        CachedEntry { position: *position, buffer, place: 0..buffer.bytes().len() }
     }
 }
 
 impl<'a> CachedEntry<'a> {
     fn bytes(&self) -> &'a [u8] {
-        &self.page.bytes()[self.place.clone()]
+        &self.buffer.bytes()[self.place.clone()]
     }
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct CacheCursor<'a> {
 
 impl<'a> CacheCursor<'a> {
     /// The buffer with the byte at this position, and the byte's index in that buffer.
-    pub fn find(&mut self, position: Position) -> Option<(&'a Page, usize)> {
+    pub fn find(&mut self, position: Position) -> Option<(&'a Buffer, usize)> {
         let Journal { older, recent, .. } = self.journal;
         self.older = older.find(position, self.older);
         let entry = match older.get(self.older) {
@@ -104,7 +104,7 @@ impl<'a> CacheCursor<'a> {
             None => CachedEntry::from(recent.ending_behind(position).next()?),
         };
         let within = position.0.checked_sub(entry.position.0)?;
-        Some((entry.page, entry.place.start + within as usize))
+        Some((entry.buffer, entry.place.start + within as usize))
     }
 }
 
@@ -126,7 +126,7 @@ impl Journal {
         self.older.wanted_bytes += if is_wanted { added } else { 0 };
         let mut runs = None;
         self.recent.evict(keep_from.min(self.flush.flushed()), |entry| {
-            let count = Entry::of_page(entry.page.bytes(), entry.position).header.run_count;
+            let count = Entry::of_buffer(entry.buffer.bytes(), entry.position).header.run_count;
             *runs.get_or_insert(0) += count as usize;
             // The cache must have no gap. So while any older entry is left, this one must join
             // them, even if it isn't wanted.
@@ -268,10 +268,10 @@ impl Journal {
 
     /// A copy of this many bytes of the journal, with zeros where it has no entry. `None` unless
     /// the older entries reach back to `position`.
-    pub(crate) fn read_cached(&self, position: Position, bytes: usize) -> Option<Page> {
+    pub(crate) fn read_cached(&self, position: Position, bytes: usize) -> Option<Buffer> {
         self.older_start().filter(|start| *start <= position)?;
         let entries = self.cached_behind(position).map(|entry| (entry.position, entry.bytes()));
-        Some(Page::build(bytes, |into| overlay(entries, position, into)))
+        Some(Buffer::build(bytes, |into| overlay(entries, position, into)))
     }
 
     /// Lets a job read the cached entries at these positions, for as long as they stay in the
@@ -284,20 +284,20 @@ impl Journal {
             .next_if(|entry| entry.position < positions.end && parts.len() < LENT_ENTRIES_MAX)
         {
             starts.push(entry.position);
-            parts.push((entry.page.clone().into_buffer(), entry.place));
+            parts.push((entry.buffer.clone().into_buffer(), entry.place));
         }
         let end = entries.next().map_or(self.append, |entry| entry.position);
         drop(entries);
         let from = *starts.first()?;
-        let (lender, loan) = lend(parts);
+        let (lender, borrowed) = lend(parts);
         self.lendings.push(Lending { from, lender });
-        Some(LentEntries::new(loan, starts, end, self.segment_bytes()))
+        Some(LentEntries::new(borrowed, starts, end, self.segment_bytes()))
     }
 
     /// Polls the entries that jobs have borrowed. A job's entries are recalled once the first of
     /// them has left the cache, and freed once the job has stopped reading them. Returns whether
     /// some are still lent.
-    pub(crate) fn tend_lendings(&mut self) -> bool {
+    pub(crate) fn poll_lendings(&mut self) -> bool {
         let start = self.cache_start();
         self.lendings.retain(|Lending { from, lender }| {
             if *from < start {

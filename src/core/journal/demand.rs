@@ -11,7 +11,7 @@
 
 use crate::journal::segments::Resize;
 use crate::journal::sizes::JournalSizes;
-use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD, YOUNG_AHEAD_BYTES};
+use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD, SMALL_JOURNAL_AHEAD_BYTES};
 use hutong_protocol::model::ids::SegmentId;
 
 /// The bytes that each segment should have, beginning with the one in use.
@@ -26,7 +26,7 @@ pub(crate) struct Demand {
     pub written: u64,
     /// The value of `written` when the journal was created, or was last found idle. `None` if the
     /// journal already had whole segments when it was opened.
-    young_since: Option<u64>,
+    small_since: Option<u64>,
     /// The segment size that the latest blocked entry needs. Within one segment it only grows.
     waiting: Option<Resize>,
     /// A segment that may be closed at any moment, so that the next one must already exist.
@@ -34,14 +34,14 @@ pub(crate) struct Demand {
 }
 
 impl Demand {
-    /// The demand of a journal on a large disk. `young_bytes` is set if the journal counts as
+    /// The demand of a journal on a large disk. `small_bytes` is set if the journal counts as
     /// small, and says how much it has written so far.
-    pub fn new(segment_bytes: u64, young_bytes: Option<u64>) -> Demand {
+    pub fn new(segment_bytes: u64, small_bytes: Option<u64>) -> Demand {
         Demand {
             segment_bytes,
             sizes: JournalSizes::ample(segment_bytes),
-            written: young_bytes.unwrap_or(0),
-            young_since: young_bytes.map(|_| 0),
+            written: small_bytes.unwrap_or(0),
+            small_since: small_bytes.map(|_| 0),
             waiting: None,
             closing: None,
         }
@@ -49,7 +49,7 @@ impl Demand {
 
     /// Treats the idle journal as a new one, so that it preallocates only a little.
     pub fn rest(&mut self) {
-        self.young_since = Some(self.written);
+        self.small_since = Some(self.written);
         self.waiting = None;
     }
 
@@ -58,24 +58,26 @@ impl Demand {
     pub fn note_waiting(&mut self, needed: Resize) -> bool {
         let is_covered =
             |known: Resize| known.segment == needed.segment && known.bytes >= needed.bytes;
-        let is_news = !self.takes_whole_segments() && !self.waiting.is_some_and(is_covered);
-        if is_news {
+        let is_new = !self.takes_whole_segments() && !self.waiting.is_some_and(is_covered);
+        if is_new {
             self.waiting = Some(needed);
         }
-        is_news
+        is_new
     }
 
     /// How many bytes to preallocate after the last entry. `None` stands for whole segments.
     fn ahead(&self) -> Option<u64> {
-        let young_bytes = self.young_since.map(|since| self.written - since);
+        let small_bytes = self.small_since.map(|since| self.written - since);
         let Some(most) = self.sizes.ahead_max else {
-            let half =
-                self.segment_bytes.checked_sub(YOUNG_AHEAD_BYTES + SEGMENT_PART_BYTES_MAX)? / 2;
-            return young_bytes
+            let half = self
+                .segment_bytes
+                .checked_sub(SMALL_JOURNAL_AHEAD_BYTES + SEGMENT_PART_BYTES_MAX)?
+                / 2;
+            return small_bytes
                 .filter(|bytes| *bytes <= half)
-                .map(|bytes| YOUNG_AHEAD_BYTES + bytes);
+                .map(|bytes| SMALL_JOURNAL_AHEAD_BYTES + bytes);
         };
-        Some(young_bytes.map_or(most, |bytes| most.min(YOUNG_AHEAD_BYTES + bytes)))
+        Some(small_bytes.map_or(most, |bytes| most.min(SMALL_JOURNAL_AHEAD_BYTES + bytes)))
     }
 
     /// Whether the journal gets its space segment by segment, and not in parts.
@@ -91,21 +93,23 @@ impl Demand {
     /// The space that the segments should have, if `used` bytes of the `current` one are used.
     pub fn wanted(&self, current: SegmentId, used: u64) -> Wanted {
         let Some(ahead) = self.ahead() else { return [self.segment_bytes; _] };
-        // Each segment has `YOUNG_AHEAD_BYTES` after the entries that are expected in it, since
-        // that is the reserve for a full disk.
-        let limit =
-            self.sizes.segment_limit.min(self.segment_bytes.saturating_sub(YOUNG_AHEAD_BYTES));
-        let expected = used + ahead - YOUNG_AHEAD_BYTES;
+        // Each segment has `SMALL_JOURNAL_AHEAD_BYTES` after the entries that are expected in it,
+        // since that is the reserve for a full disk.
+        let limit = self
+            .sizes
+            .segment_limit
+            .min(self.segment_bytes.saturating_sub(SMALL_JOURNAL_AHEAD_BYTES));
+        let expected = used + ahead - SMALL_JOURNAL_AHEAD_BYTES;
         let here = expected.min(limit.max(used));
         let mut wanted = Wanted::default();
-        wanted[0] = here + YOUNG_AHEAD_BYTES;
+        wanted[0] = here + SMALL_JOURNAL_AHEAD_BYTES;
         if expected > limit || self.closing == Some(current) {
-            wanted[1] = expected - here + YOUNG_AHEAD_BYTES;
+            wanted[1] = expected - here + SMALL_JOURNAL_AHEAD_BYTES;
         }
         if let Some(Resize { segment, bytes }) = self.waiting
             && let Some(nth @ (0 | 1)) = segment.0.checked_sub(current.0)
         {
-            wanted[nth as usize] = wanted[nth as usize].max(bytes).max(YOUNG_AHEAD_BYTES);
+            wanted[nth as usize] = wanted[nth as usize].max(bytes).max(SMALL_JOURNAL_AHEAD_BYTES);
         }
         wanted.map(|bytes| bytes.min(self.segment_bytes))
     }

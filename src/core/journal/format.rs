@@ -10,8 +10,8 @@
 
 use bytes::Bytes;
 
+use crate::journal::buffer::align_up;
 use crate::journal::cluster_tag::ClusterTag;
-use crate::journal::page::align_up;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
@@ -345,7 +345,7 @@ impl<'a> Entry<'a> {
     ///
     /// # Panics
     /// If no entry of that position begins there.
-    pub fn of_page(bytes: &'a [u8], position: Position) -> Entry<'a> {
+    pub fn of_buffer(bytes: &'a [u8], position: Position) -> Entry<'a> {
         let head = EntryHead::read(bytes, position).expect("the cache holds whole entries");
         let end = ENTRY_HEADER_BYTES + head.header.body_bytes as usize;
         Entry { header: head.header, crc: head.crc, bytes: &bytes[..end] }

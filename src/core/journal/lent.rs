@@ -1,6 +1,6 @@
 //! Entries of the journal cache that a job reads on its own thread, instead of reading the disk.
 
-use hutong_memory::loan::Loan;
+use hutong_memory::borrowed::BorrowedBuffers;
 
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::position::Position;
@@ -9,7 +9,7 @@ use hutong_protocol::model::position::Position;
 /// the job then reads the disk.
 #[derive(Debug)]
 pub(crate) struct LentEntries {
-    loan: Loan,
+    borrowed: BorrowedBuffers,
     /// The position of each entry. There is at least one.
     starts: Vec<Position>,
     /// The end of the lent range. `starts` lists every entry from the first one up to this
@@ -20,12 +20,12 @@ pub(crate) struct LentEntries {
 
 impl LentEntries {
     pub(super) fn new(
-        loan: Loan,
+        borrowed: BorrowedBuffers,
         starts: Vec<Position>,
         end: Position,
         segment_bytes: u64,
     ) -> Self {
-        LentEntries { loan, starts, end, segment_bytes }
+        LentEntries { borrowed, starts, end, segment_bytes }
     }
 
     /// The position up to which the journal was lent.
@@ -46,7 +46,7 @@ impl LentEntries {
         let position = Position(segment.0 * self.segment_bytes + at);
         let Some(first) = self.find(position, into.len()) else { return false };
         let starts = &self.starts;
-        let read = self.loan.read(|lent| {
+        let read = self.borrowed.read(|lent| {
             let entries = (first..starts.len()).map(|index| (starts[index], lent.part(index)));
             overlay(entries, position, into);
         });
@@ -58,7 +58,7 @@ impl LentEntries {
     pub fn append_to(&mut self, position: Position, bytes: usize, out: &mut Vec<u8>) -> bool {
         let Some(index) = self.find(position, bytes) else { return false };
         let within = (position.0 - self.starts[index].0) as usize;
-        let read = self.loan.read(|lent| {
+        let read = self.borrowed.read(|lent| {
             lent.part(index).get(within..within + bytes).map(|found| out.extend_from_slice(found))
         });
         read.flatten().is_some()

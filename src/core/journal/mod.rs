@@ -8,7 +8,7 @@
 //! Read the files in this order:
 //!
 //! - `format`, `cluster_tag`: the bytes on disk
-//! - `page`, `recent`, `older`: entries in memory
+//! - `buffer`, `recent`, `older`: entries in memory
 //! - `segments`: which segment files exist, and where the next entry goes
 //! - `sizes`, `demand`: how much disk space a journal may take, and how much it preallocates now
 //! - `flush`: up to where everything is certainly on disk
@@ -29,6 +29,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use crate::journal::buffer::Buffer;
 use crate::journal::cache::Lending;
 use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::demand::Demand;
@@ -36,7 +37,6 @@ use crate::journal::entry_starts::EntryStarts;
 use crate::journal::flush::Flush;
 use crate::journal::format::{EntryHead, EntryHeader, Run, SegmentHeader, entry_bytes};
 use crate::journal::older::OlderEntries;
-use crate::journal::page::Page;
 use crate::journal::recent::{RecentEntries, RecentEntry};
 use crate::journal::segments::Segments;
 use hutong_protocol::limits::{JOURNAL_UNWRITTEN_BYTES_MAX, JOURNAL_WRITES_IN_FLIGHT_MAX};
@@ -44,6 +44,7 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId, WriteFor, Writ
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 use hutong_protocol::model::time::{Time, Wallclock};
 
+pub mod buffer;
 pub mod cache;
 pub mod cluster_tag;
 mod demand;
@@ -52,7 +53,6 @@ pub mod flush;
 pub mod format;
 pub(crate) mod lent;
 mod older;
-pub mod page;
 pub mod reader;
 pub mod recent;
 pub mod recovery;
@@ -124,7 +124,7 @@ pub enum JournalOutput {
         write: WriteId,
         segment: SegmentId,
         at: u64,
-        page: Page,
+        buffer: Buffer,
     },
     CreateSegment {
         segment: SegmentId,
@@ -277,8 +277,9 @@ impl Journal {
             body_bytes: 0,
         };
         let mut crc = 0;
-        let page = Page::build(bytes, |into| crc = format::write_entry(into, &header, runs, fill));
-        self.push(position, stamp.index, crc, page)
+        let buffer =
+            Buffer::build(bytes, |into| crc = format::write_entry(into, &header, runs, fill));
+        self.push(position, stamp.index, crc, buffer)
     }
 
     /// Appends an entry that another node made, byte for byte, and requests its write. The caller
@@ -305,18 +306,18 @@ impl Journal {
                 head.header.index, head.header.leader, head.header.previous_crc, self.last_crc
             ));
         }
-        let page = Page::copy_of(bytes);
-        Ok(self.push(position, head.header.index, head.crc, page))
+        let buffer = Buffer::copy_of(bytes);
+        Ok(self.push(position, head.header.index, head.crc, buffer))
     }
 
-    /// Appends entries of another node's journal unchanged, in one write. `page` holds them all,
+    /// Appends entries of another node's journal unchanged, in one write. `buffer` holds them all,
     /// and `last_crc` is the checksum of the last one. They don't enter the cache, since nobody
     /// waits for such old entries. The caller must have called `room_for_copy` in the same turn,
     /// and `due` must have returned `position` for the first entry.
-    pub fn copy(&mut self, position: Position, page: Page, last_crc: u32) {
-        let end = Position(position.0 + page.bytes().len() as u64);
+    pub fn copy(&mut self, position: Position, buffer: Buffer, last_crc: u32) {
+        let end = Position(position.0 + buffer.bytes().len() as u64);
         self.demand.written += end.0 - position.0;
-        self.write(position, page, 1);
+        self.write(position, buffer, 1);
         self.entry_starts.note(position);
         self.append = end;
         self.last_crc = last_crc;
@@ -378,10 +379,10 @@ impl Journal {
         self.writes_held = false;
     }
 
-    fn push(&mut self, position: Position, index: LogIndex, crc: u32, page: Page) -> Appended {
-        let end = Position(position.0 + page.bytes().len() as u64);
+    fn push(&mut self, position: Position, index: LogIndex, crc: u32, buffer: Buffer) -> Appended {
+        let end = Position(position.0 + buffer.bytes().len() as u64);
         self.demand.written += end.0 - position.0;
-        self.recent.push(RecentEntry { position, end, index, page, time: Time(0) });
+        self.recent.push(RecentEntry { position, end, index, buffer, time: Time(0) });
         self.entry_starts.note(position);
         self.append = end;
         self.last_crc = crc;
@@ -395,14 +396,14 @@ impl Journal {
     /// # Panics
     /// If the entry doesn't lie before the flush position. Entries that are being written must be
     /// left alone.
-    pub fn repair(&mut self, position: Position, page: Page) -> WriteId {
-        let end = position.0 + page.bytes().len() as u64;
+    pub fn repair(&mut self, position: Position, buffer: Buffer) -> WriteId {
+        let end = position.0 + buffer.bytes().len() as u64;
         assert!(self.start() <= position && end <= self.flush.flushed().0, "it was on disk");
         let write = WriteId { purpose: WriteFor::Repair, number: self.next_repair };
         self.next_repair += 1;
         self.repairs.push(RepairWrite { write, position });
         let (segment, at) = self.segments.locate(position);
-        self.outputs.push_back(JournalOutput::Write { write, segment, at, page });
+        self.outputs.push_back(JournalOutput::Write { write, segment, at, buffer });
         write
     }
 

@@ -7,9 +7,9 @@
 
 use std::collections::VecDeque;
 
+use crate::journal::buffer::{Buffer, align_up};
 use crate::journal::cache::Wanted;
 use crate::journal::format::Entry;
-use crate::journal::page::{Page, align_up};
 use crate::journal::recent::RecentEntry;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
@@ -30,7 +30,7 @@ pub(super) struct OlderEntry {
     pub position: Position,
     /// When the entry came into the cache.
     pub time: Time,
-    pub page: Page,
+    pub buffer: Buffer,
     /// The entry's first byte in the buffer.
     pub at: u32,
     /// The size of the entry without its padding.
@@ -38,7 +38,7 @@ pub(super) struct OlderEntry {
     pub runs: u32,
     /// The size of the buffer that is freed with this entry. If entries share a buffer, it is 0 in
     /// all but the last one.
-    page_bytes: u32,
+    buffer_bytes: u32,
 }
 
 impl OlderEntry {
@@ -48,11 +48,11 @@ impl OlderEntry {
     }
 
     fn content(&self) -> &[u8] {
-        &self.page.bytes()[self.at as usize..][..self.bytes as usize]
+        &self.buffer.bytes()[self.at as usize..][..self.bytes as usize]
     }
 
     fn cost(&self) -> usize {
-        self.page_bytes as usize + ENTRY_COST + self.runs as usize * RUN_COST
+        self.buffer_bytes as usize + ENTRY_COST + self.runs as usize * RUN_COST
     }
 
     fn has_much_padding(&self) -> bool {
@@ -89,11 +89,11 @@ impl OlderEntries {
     }
 
     /// Adds the newest entry.
-    pub fn push(&mut self, RecentEntry { position, page, time, .. }: RecentEntry) {
-        let read = Entry::of_page(page.bytes(), position);
+    pub fn push(&mut self, RecentEntry { position, buffer, time, .. }: RecentEntry) {
+        let read = Entry::of_buffer(buffer.bytes(), position);
         let (bytes, runs) = (read.used_bytes() as u32, read.header.run_count);
-        let page_bytes = page.bytes().len() as u32;
-        let entry = OlderEntry { position, time, page, at: 0, bytes, runs, page_bytes };
+        let buffer_bytes = buffer.bytes().len() as u32;
+        let entry = OlderEntry { position, time, buffer, at: 0, bytes, runs, buffer_bytes };
         self.bytes += entry.cost();
         self.unpacked += 1;
         self.bytes_to_pack += if entry.has_much_padding() { bytes as usize } else { 0 };
@@ -112,7 +112,7 @@ impl OlderEntries {
         if left < 2 {
             return;
         }
-        let page = Page::build(padded().map(|entry| entry.bytes as usize).sum(), |mut into| {
+        let buffer = Buffer::build(padded().map(|entry| entry.bytes as usize).sum(), |mut into| {
             for content in padded().map(OlderEntry::content) {
                 let this = into.split_off_mut(..content.len()).expect("it has room for all");
                 this.copy_from_slice(content);
@@ -122,9 +122,9 @@ impl OlderEntries {
         for entry in self.entries.range_mut(first..).filter(|entry| entry.has_much_padding()) {
             left -= 1;
             self.bytes -= entry.cost();
-            entry.page = page.clone();
+            entry.buffer = buffer.clone();
             entry.at = at;
-            entry.page_bytes = if left == 0 { align_up(page.bytes().len()) as u32 } else { 0 };
+            entry.buffer_bytes = if left == 0 { align_up(buffer.bytes().len()) as u32 } else { 0 };
             self.bytes += entry.cost();
             at += entry.bytes;
         }
@@ -145,21 +145,21 @@ impl OlderEntries {
     pub fn leave_draining(&mut self, from: Position, mut budget: usize) -> Option<Position> {
         // Packed entries share a buffer, and must share its copy, too. So the loop never stops
         // between them.
-        let (mut is_within_pack, mut packed) = (false, None::<Page>);
+        let (mut is_within_pack, mut packed) = (false, None::<Buffer>);
         let first = self.find(from, 0);
         for entry in self.entries.range_mut(first..) {
             if budget == 0 && !is_within_pack {
                 return Some(entry.position);
             }
             budget = budget.saturating_sub(align_up(entry.bytes as usize));
-            let is_packed = entry.at > 0 || entry.page_bytes == 0;
-            if entry.page.is_draining() {
-                let copy = || Page::copy_of(entry.page.bytes());
-                entry.page =
+            let is_packed = entry.at > 0 || entry.buffer_bytes == 0;
+            if entry.buffer.is_draining() {
+                let copy = || Buffer::copy_of(entry.buffer.bytes());
+                entry.buffer =
                     if is_packed { packed.get_or_insert_with(copy).clone() } else { copy() };
             }
             if is_packed {
-                is_within_pack = entry.page_bytes == 0;
+                is_within_pack = entry.buffer_bytes == 0;
                 packed.take_if(|_| !is_within_pack);
             }
         }

@@ -91,7 +91,7 @@ impl Window {
                 && self.is_intact(source, position)?
             {
                 let bytes = &self.bytes[(position.0 - self.from) as usize..];
-                return Ok(Some(Entry::of_page(bytes, position)));
+                return Ok(Some(Entry::of_buffer(bytes, position)));
             }
         }
         Ok(None)

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use hutong_protocol::model::position::{LogIndex, Position};
 use hutong_protocol::model::time::Time;
 
@@ -19,7 +19,7 @@ pub struct RecentEntry {
     /// The journal position right after the entry's last byte.
     pub end: Position,
     pub index: LogIndex,
-    pub page: Page,
+    pub buffer: Buffer,
     /// When the entry came into the cache. It is set by the next call of `date`.
     pub time: Time,
 }
@@ -62,8 +62,8 @@ impl RecentEntries {
         if let Some(last) = self.entries.back() {
             assert!(last.end <= entry.position, "entries are appended in position order");
         }
-        self.bytes += entry.page.bytes().len();
-        self.added_bytes += entry.page.bytes().len() as u64;
+        self.bytes += entry.buffer.bytes().len();
+        self.added_bytes += entry.buffer.bytes().len() as u64;
         self.entries.push_back(entry);
         self.undated += 1;
     }
@@ -84,7 +84,7 @@ impl RecentEntries {
                 _ => return,
             }
             let entry = self.entries.pop_front().expect("it was just seen");
-            self.bytes -= entry.page.bytes().len();
+            self.bytes -= entry.buffer.bytes().len();
             evicted(entry);
         }
     }
@@ -93,7 +93,7 @@ impl RecentEntries {
     pub fn truncate(&mut self, cut: Position) {
         while self.entries.back().is_some_and(|entry| entry.position >= cut) {
             let entry = self.entries.pop_back().expect("it was just seen");
-            self.bytes -= entry.page.bytes().len();
+            self.bytes -= entry.buffer.bytes().len();
             self.undated = self.undated.saturating_sub(1);
         }
     }
@@ -106,9 +106,9 @@ impl RecentEntries {
             if budget == 0 {
                 return Some(entry.position);
             }
-            budget = budget.saturating_sub(entry.page.bytes().len());
-            if entry.page.is_draining() {
-                entry.page = Page::copy_of(entry.page.bytes());
+            budget = budget.saturating_sub(entry.buffer.bytes().len());
+            if entry.buffer.is_draining() {
+                entry.buffer = Buffer::copy_of(entry.buffer.bytes());
             }
         }
         None

@@ -16,7 +16,8 @@ use std::ops::Range;
 use crate::journal::demand::Demand;
 use crate::journal::format::SEGMENT_HEADER_BYTES;
 use hutong_protocol::limits::{
-    ENTRY_ALIGN_BYTES, SEGMENT_PART_BYTES_MAX, YOUNG_STEP_BYTES, YOUNG_STEP_BYTES_MAX,
+    ENTRY_ALIGN_BYTES, SEGMENT_PART_BYTES_MAX, SMALL_JOURNAL_STEP_BYTES,
+    SMALL_JOURNAL_STEP_BYTES_MAX,
 };
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::position::Position;
@@ -169,8 +170,8 @@ impl Segments {
             return self.begin_up_to(segment, self.segment_bytes);
         }
         let space = self.space_of(segment);
-        let step = (wanted[nth as usize] - space).next_multiple_of(YOUNG_STEP_BYTES);
-        self.begin_up_to(segment, self.or_whole(space + step.min(YOUNG_STEP_BYTES_MAX)))
+        let step = (wanted[nth as usize] - space).next_multiple_of(SMALL_JOURNAL_STEP_BYTES);
+        self.begin_up_to(segment, self.or_whole(space + step.min(SMALL_JOURNAL_STEP_BYTES_MAX)))
     }
 
     /// Rounds a size up to the whole segment if it is nearly that large. After a restart, a file
@@ -212,9 +213,10 @@ impl Segments {
                 None | Some(0) => 0,
                 Some(bytes) => self.or_whole(bytes.next_multiple_of(BLOCK_BYTES)),
             };
-            // Allocations are rounded up to `YOUNG_STEP_BYTES`. Tolerate that much excess, or a
-            // segment would shrink right after it has grown.
-            let is_worth_it = bytes == 0 || bytes + YOUNG_STEP_BYTES < self.space_of(segment);
+            // Allocations are rounded up to `SMALL_JOURNAL_STEP_BYTES`. Tolerate that much excess,
+            // or a segment would shrink right after it has grown.
+            let is_worth_it =
+                bytes == 0 || bytes + SMALL_JOURNAL_STEP_BYTES < self.space_of(segment);
             is_worth_it.then_some(Resize { segment, bytes })
         })?;
         self.note_resized(resize);
@@ -307,7 +309,7 @@ mod tests {
     const BYTES: u64 = 1 << 20;
     const LARGE: u64 = 128 << 20;
 
-    fn young(segment_bytes: u64) -> Demand {
+    fn small(segment_bytes: u64) -> Demand {
         Demand::new(segment_bytes, Some(0))
     }
 
@@ -352,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_young_journal_grows_with_its_entries_until_it_has_whole_segments_ahead() {
+    fn a_small_journal_grows_with_its_entries_until_it_has_whole_segments_ahead() {
         let mut segments = Segments::new(LARGE, SegmentId(0), SegmentId(0));
         let space = [0, 1, 20, 58, 59, 128].map(|mib| {
             let demand = Demand::new(LARGE, Some(mib << 20));
@@ -378,7 +380,7 @@ mod tests {
     #[test]
     fn space_that_is_being_given_up_takes_no_entry() {
         let mut segments = Segments::new(LARGE, SegmentId(0), SegmentId(1));
-        let resize = segments.begin_shrink(Position(BYTES), &young(LARGE));
+        let resize = segments.begin_shrink(Position(BYTES), &small(LARGE));
         assert_eq!(resize, Some(Resize { segment: SegmentId(0), bytes: 10 << 20 }));
         assert_eq!(segments.place(Position(BYTES), 10 << 20), None);
     }
@@ -386,7 +388,7 @@ mod tests {
     #[test]
     fn a_large_entry_asks_for_its_space_once() {
         let (mut segments, mut demand) =
-            (Segments::new(LARGE, SegmentId(0), SegmentId(0)), young(LARGE));
+            (Segments::new(LARGE, SegmentId(0), SegmentId(0)), small(LARGE));
         let needed = Resize { segment: SegmentId(0), bytes: 21 << 20 };
         assert!(demand.note_waiting(needed));
         assert!(!demand.note_waiting(needed), "or a full disk would get no rest");
@@ -400,7 +402,7 @@ mod tests {
             let ends = [Position(used), Position(LARGE + 8192)];
             let mut found =
                 Segments::new(LARGE, SegmentId(0), SegmentId(2)).with_parts(&parts, &ends);
-            assert_eq!(found.begin_next(Position(0), &young(LARGE)).unwrap().1.start, from);
+            assert_eq!(found.begin_next(Position(0), &small(LARGE)).unwrap().1.start, from);
         }
     }
 }

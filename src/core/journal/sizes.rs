@@ -4,7 +4,9 @@
 //! doesn't get smaller files. Its journals only use the beginning of each one, and only that part
 //! takes space.
 
-use hutong_protocol::limits::{JOURNAL_DISK_BYTES_MIN, YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES};
+use hutong_protocol::limits::{
+    JOURNAL_DISK_BYTES_MIN, SMALL_JOURNAL_AHEAD_BYTES, SMALL_JOURNAL_STEP_BYTES,
+};
 
 /// By default, the journals together keep at most the disk's size divided by this number.
 pub const KEPT_PART: u64 = 8;
@@ -14,7 +16,7 @@ const AMPLE_SEGMENTS: u64 = 10;
 /// number. The journal may have two such segments, plus its preallocated space.
 const SEGMENT_PART: u64 = 4;
 /// An idle journal doesn't close a segment that has fewer bytes of entries than this.
-const RESTING_SEGMENT_BYTES_MIN: u64 = 1 << 20;
+const IDLE_SEGMENT_BYTES_MIN: u64 = 1 << 20;
 
 /// How much disk space a journal may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +39,7 @@ impl JournalSizes {
         if share / AMPLE_SEGMENTS >= segment_bytes {
             return JournalSizes::ample(segment_bytes);
         }
-        let ahead = (share / KEPT_PART).min(segment_bytes).max(YOUNG_AHEAD_BYTES);
+        let ahead = (share / KEPT_PART).min(segment_bytes).max(SMALL_JOURNAL_AHEAD_BYTES);
         JournalSizes {
             ahead_max: Some(ahead),
             segment_limit: (share / SEGMENT_PART).min(segment_bytes),
@@ -62,9 +64,9 @@ impl JournalSizes {
     }
 
     /// These sizes for an idle journal that should take at most `bytes` bytes.
-    pub(crate) fn resting(self, bytes: u64) -> JournalSizes {
-        let entries = bytes.saturating_sub(YOUNG_AHEAD_BYTES + YOUNG_STEP_BYTES);
-        let segment_limit = entries.max(RESTING_SEGMENT_BYTES_MIN).min(self.segment_limit);
+    pub(crate) fn idle(self, bytes: u64) -> JournalSizes {
+        let entries = bytes.saturating_sub(SMALL_JOURNAL_AHEAD_BYTES + SMALL_JOURNAL_STEP_BYTES);
+        let segment_limit = entries.max(IDLE_SEGMENT_BYTES_MIN).min(self.segment_limit);
         JournalSizes { segment_limit, ..self }
     }
 }

@@ -6,18 +6,18 @@ use crate::journal::demand::Demand;
 use crate::journal::segments::{Resize, Segments};
 use crate::journal::sizes::JournalSizes;
 use crate::journal::{Blocked, Journal, JournalOutput};
-use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENTS_AHEAD, YOUNG_AHEAD_BYTES};
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENTS_AHEAD, SMALL_JOURNAL_AHEAD_BYTES};
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::position::Position;
 
 /// The initial `Demand` of a journal that is opened with these segments, and ends at `append`.
 pub(super) fn first_demand(segments: &Segments, append: Position) -> Demand {
     let is_partial = segments.has_part_from(append);
-    let young_bytes = match segments.locate(append).0 {
+    let small_bytes = match segments.locate(append).0 {
         SegmentId(0) if is_partial || segments.disk_bytes() == 0 => Some(append.0),
         _ => is_partial.then_some(0),
     };
-    Demand::new(segments.segment_bytes(), young_bytes)
+    Demand::new(segments.segment_bytes(), small_bytes)
 }
 
 impl Journal {
@@ -112,7 +112,7 @@ impl Journal {
         let left = self.segments.left_behind(self.end_of_used_segments());
         match self.takes_whole_segments() {
             true => left >= SEGMENTS_AHEAD * self.segment_bytes(),
-            false => left >= YOUNG_AHEAD_BYTES.min(self.segment_bytes()),
+            false => left >= SMALL_JOURNAL_AHEAD_BYTES.min(self.segment_bytes()),
         }
     }
 

@@ -8,7 +8,7 @@
 //! into one buffer and written together. Otherwise a node whose disk does fewer writes a second
 //! than its leader's would fall further behind with each entry, and never catch up.
 
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::journal::{Journal, JournalOutput};
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, JOURNAL_ENTRIES_IN_FLIGHT_MAX, JOURNAL_ENTRIES_PER_WRITE_MAX,
@@ -20,7 +20,7 @@ use hutong_protocol::model::position::Position;
 struct Joint {
     position: Position,
     /// The buffer of the first entry.
-    page: Page,
+    buffer: Buffer,
     end: Position,
     entries: usize,
     /// Whether the next entry could be added, too.
@@ -37,28 +37,28 @@ impl Journal {
                 self.clear(unused);
             }
             let (position, entries) = (joint.position, joint.entries);
-            let page = if entries == 1 { joint.page } else { self.joint_page(&joint) };
-            self.write(position, page, entries);
+            let buffer = if entries == 1 { joint.buffer } else { self.joint_buffer(&joint) };
+            self.write(position, buffer, entries);
         }
     }
 
-    fn joint_page(&self, joint: &Joint) -> Page {
+    fn joint_buffer(&self, joint: &Joint) -> Buffer {
         let entries = self.recent.from(joint.position).take(joint.entries);
-        Page::build((joint.end.0 - joint.position.0) as usize, |mut into| {
+        Buffer::build((joint.end.0 - joint.position.0) as usize, |mut into| {
             for entry in entries {
-                let (this, rest) = into.split_at_mut(entry.page.bytes().len());
-                this.copy_from_slice(entry.page.bytes());
+                let (this, rest) = into.split_at_mut(entry.buffer.bytes().len());
+                this.copy_from_slice(entry.buffer.bytes());
                 into = rest;
             }
         })
     }
 
     /// Requests one write of this many entries.
-    pub(super) fn write(&mut self, position: Position, page: Page, entries: usize) {
-        let end = Position(position.0 + page.bytes().len() as u64);
+    pub(super) fn write(&mut self, position: Position, buffer: Buffer, entries: usize) {
+        let end = Position(position.0 + buffer.bytes().len() as u64);
         let write = self.flush.begin(end, entries);
         let (segment, at) = self.segments.locate(position);
-        self.outputs.push_back(JournalOutput::Write { write, segment, at, page });
+        self.outputs.push_back(JournalOutput::Write { write, segment, at, buffer });
         self.written = end;
     }
 
@@ -78,7 +78,8 @@ impl Journal {
         let mut waiting = self.recent.from(self.written);
         let first = waiting.next()?;
         let (position, end) = (first.position, first.end);
-        let mut joint = Joint { position, page: first.page.clone(), end, entries: 1, grows: true };
+        let mut joint =
+            Joint { position, buffer: first.buffer.clone(), end, entries: 1, grows: true };
         for next in waiting {
             let bytes = (next.end.0 - position.0) as usize;
             joint.grows = next.position == joint.end
@@ -101,7 +102,7 @@ impl Journal {
     fn clear(&mut self, unused: Position) {
         let write = self.flush.begin(unused, 0);
         let (segment, at) = self.segments.locate(unused);
-        let page = Page::build(ENTRY_ALIGN_BYTES, |into| into.fill(0));
-        self.outputs.push_back(JournalOutput::Write { write, segment, at, page });
+        let buffer = Buffer::build(ENTRY_ALIGN_BYTES, |into| into.fill(0));
+        self.outputs.push_back(JournalOutput::Write { write, segment, at, buffer });
     }
 }

@@ -69,7 +69,7 @@ impl Catalog {
             Command::CreateLetterTopic(new) => self.checked_letter_topic(new).map(drop),
             Command::AllocateProducerIds { count }
             | Command::AllocateOwnProducerIds { count, .. } => self.checked_producer_ids(*count),
-            Command::ChangeReceipts(change) => self.mirrored.check(change),
+            Command::ChangeFingerprints(change) => self.mirrored.check(change),
             Command::SetLayout { layout } => self.checked_layout(layout),
             Command::RaiseLevel { to, epoch } => self.checked_level(*to, *epoch),
             Command::Access(change) => self.access.check(change),
@@ -135,7 +135,7 @@ impl Catalog {
             Command::AllocateOwnProducerIds { count, random } => {
                 self.allocate(*count, Some(*random))
             }
-            Command::ChangeReceipts(change) => {
+            Command::ChangeFingerprints(change) => {
                 self.mirrored.check(change)?;
                 self.mirrored.apply(change);
                 Ok(Applied::AccessChanged)

@@ -14,7 +14,7 @@ use super::access::AccessChange;
 use super::codec::{put_settings, read_settings};
 use super::epochs::{Terms, put_terms, read_terms};
 use super::layout::Layout;
-use super::mirrored::ReceiptChange;
+use super::mirrored::FingerprintChange;
 use super::move_target::Target;
 use super::moves::MoveChange;
 use super::origins::FirstSettings;
@@ -148,7 +148,7 @@ pub enum Command {
         random: u64,
     },
     /// Notes which ACLs or quotas a mirror has copied.
-    ChangeReceipts(ReceiptChange),
+    ChangeFingerprints(FingerprintChange),
     /// Replaces the layout: the nodes, and the groups that they hold.
     SetLayout {
         /// The new layout. Its epoch must follow that of the current one.
@@ -268,7 +268,7 @@ impl Command {
                 out.extend_from_slice(&count.to_le_bytes());
                 out.extend_from_slice(&random.to_le_bytes());
             }
-            Command::ChangeReceipts(change) => change.encode(out),
+            Command::ChangeFingerprints(change) => change.encode(out),
             Command::SetLayout { layout } => layout.encode(out),
             Command::Access(change) => change.encode(out),
             Command::Move(change) => change.encode(out),
@@ -319,7 +319,7 @@ impl Command {
             Command::AddPartitionIn { .. } => 15,
             Command::CreateLetterTopic(_) => 22,
             Command::AllocateOwnProducerIds { .. } => 16,
-            Command::ChangeReceipts(_) => 17,
+            Command::ChangeFingerprints(_) => 17,
             Command::DeleteTopic { .. } => 18,
             Command::Move(_) => 19,
             Command::Assigned { .. } => 20,
@@ -372,7 +372,7 @@ impl Command {
                 group: RaftGroupId(reader.u32()?),
             },
             16 => Command::AllocateOwnProducerIds { count: reader.u32()?, random: reader.u64()? },
-            17 => Command::ChangeReceipts(ReceiptChange::decode(reader)?),
+            17 => Command::ChangeFingerprints(FingerprintChange::decode(reader)?),
             18 => match (reader.topic_id()?, read_terms(reader)?) {
                 (id, terms) if !terms.is_empty() => Command::DeleteTopic { id, terms },
                 _ => return Err(DecodeError::Inconsistent("a deletion names no term".to_owned())),

@@ -8,7 +8,7 @@ use super::access::AccessFault;
 use super::error::CatalogError;
 use super::setting::SETTING_VALUE_BYTES_MAX;
 use hutong_protocol::limits::{
-    ACLS_PER_CHANGE_MAX, MIRROR_RECEIPTS_MAX, PROMOTED_TOPICS_MAX, TOPIC_NAME_BYTES_MAX,
+    ACLS_PER_CHANGE_MAX, MIRROR_FINGERPRINTS_MAX, PROMOTED_TOPICS_MAX, TOPIC_NAME_BYTES_MAX,
 };
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_list};
 
@@ -18,7 +18,7 @@ pub(crate) struct Mirrored {
     promoted: BTreeMap<String, Promotion>,
     /// The fingerprints of the ACLs and quotas that mirrors have copied, as pairs of a list's key
     /// and a hash. A source cluster has one list for ACLs, and one for quotas.
-    receipts: BTreeSet<(u64, u64)>,
+    fingerprints: BTreeSet<(u64, u64)>,
 }
 
 /// The moment at which a mirrored copy became a topic of its own.
@@ -33,16 +33,16 @@ struct Promotion {
 /// A change of one list of fingerprints, which are the hashes of the ACLs or quotas that a mirror
 /// has copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReceiptChange {
+pub struct FingerprintChange {
     pub list: u64,
     /// The hashes of copied ACLs or quotas, each with true to add it to the list or false to remove
     /// it.
-    pub receipts: Vec<(u64, bool)>,
+    pub fingerprints: Vec<(u64, bool)>,
 }
 
 impl Mirrored {
     pub(super) fn is_empty(&self) -> bool {
-        self.promoted.is_empty() && self.receipts.is_empty()
+        self.promoted.is_empty() && self.fingerprints.is_empty()
     }
 
     /// The name and the origin of each promoted topic, also of deleted ones.
@@ -56,8 +56,8 @@ impl Mirrored {
     }
 
     /// The hashes of the copied ACLs or quotas that are stored under the key `list`.
-    pub(crate) fn receipts(&self, list: u64) -> impl Iterator<Item = u64> {
-        self.receipts.range((list, 0)..=(list, u64::MAX)).map(|(_, receipt)| *receipt)
+    pub(crate) fn fingerprints(&self, list: u64) -> impl Iterator<Item = u64> {
+        self.fingerprints.range((list, 0)..=(list, u64::MAX)).map(|(_, fingerprint)| *fingerprint)
     }
 
     /// Records that a mirrored topic was promoted. `mark` is the value that its setting
@@ -76,20 +76,21 @@ impl Mirrored {
         self.promoted.remove(name);
     }
 
-    pub(super) fn check(&self, change: &ReceiptChange) -> Result<(), CatalogError> {
-        let added = change.receipts.iter().filter(|(_, is_kept)| *is_kept).count();
-        if self.receipts.len() + added > MIRROR_RECEIPTS_MAX {
-            let why = format!("A cluster remembers {MIRROR_RECEIPTS_MAX} copied ACLs and quotas.");
+    pub(super) fn check(&self, change: &FingerprintChange) -> Result<(), CatalogError> {
+        let added = change.fingerprints.iter().filter(|(_, is_kept)| *is_kept).count();
+        if self.fingerprints.len() + added > MIRROR_FINGERPRINTS_MAX {
+            let why =
+                format!("A cluster remembers {MIRROR_FINGERPRINTS_MAX} copied ACLs and quotas.");
             return Err(CatalogError::Access(AccessFault::Full, why));
         }
         Ok(())
     }
 
-    pub(super) fn apply(&mut self, change: &ReceiptChange) {
-        for &(receipt, is_kept) in &change.receipts {
+    pub(super) fn apply(&mut self, change: &FingerprintChange) {
+        for &(fingerprint, is_kept) in &change.fingerprints {
             match is_kept {
-                true => self.receipts.insert((change.list, receipt)),
-                false => self.receipts.remove(&(change.list, receipt)),
+                true => self.fingerprints.insert((change.list, fingerprint)),
+                false => self.fingerprints.remove(&(change.list, fingerprint)),
             };
         }
     }
@@ -100,8 +101,8 @@ impl Mirrored {
             out.extend(version.to_le_bytes());
             put_text(out, origin);
         });
-        put_list(out, &self.receipts, |out, &(list, receipt)| {
-            out.extend([list, receipt].map(u64::to_le_bytes).as_flattened());
+        put_list(out, &self.fingerprints, |out, &(list, fingerprint)| {
+            out.extend([list, fingerprint].map(u64::to_le_bytes).as_flattened());
         });
     }
 
@@ -112,27 +113,28 @@ impl Mirrored {
             let origin = reader.text(SETTING_VALUE_BYTES_MAX)?.to_owned();
             Ok((name, Promotion { version, origin }))
         })?;
-        let receipts =
-            read_list(reader, MIRROR_RECEIPTS_MAX, |reader| Ok((reader.u64()?, reader.u64()?)))?;
-        Ok(Mirrored { promoted, receipts })
+        let fingerprints = read_list(reader, MIRROR_FINGERPRINTS_MAX, |reader| {
+            Ok((reader.u64()?, reader.u64()?))
+        })?;
+        Ok(Mirrored { promoted, fingerprints })
     }
 }
 
-impl ReceiptChange {
+impl FingerprintChange {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.list.to_le_bytes());
-        put_list(out, &self.receipts, |out, (receipt, is_kept)| {
-            out.extend(receipt.to_le_bytes());
+        put_list(out, &self.fingerprints, |out, (fingerprint, is_kept)| {
+            out.extend(fingerprint.to_le_bytes());
             out.push(u8::from(*is_kept));
         });
     }
 
     /// Reads a change of fingerprints from a command or from a request.
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<ReceiptChange, DecodeError> {
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<FingerprintChange, DecodeError> {
         let list = reader.u64()?;
-        let receipts = read_list(reader, ACLS_PER_CHANGE_MAX, |reader| {
+        let fingerprints = read_list(reader, ACLS_PER_CHANGE_MAX, |reader| {
             Ok((reader.u64()?, reader.boolean()?))
         })?;
-        Ok(ReceiptChange { list, receipts })
+        Ok(FingerprintChange { list, fingerprints })
     }
 }

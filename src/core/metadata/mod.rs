@@ -122,7 +122,7 @@ pub use error::CatalogError;
 pub use group_config::GroupConfigs;
 pub use layout::Layout;
 pub(crate) use letter_topics::Destination;
-pub use mirrored::ReceiptChange;
+pub use mirrored::FingerprintChange;
 pub use move_target::Target;
 pub use moves::{Handover, Move, MoveChange};
 pub use placement::PartitionPlacement;

@@ -55,7 +55,7 @@ impl Catalog {
             _ => None,
         };
         let mut copy = match commands.iter().map(of_topic).collect::<Option<Vec<_>>>() {
-            Some(ids) => self.excerpt(&ids),
+            Some(ids) => self.copied_range(&ids),
             None => self.clone(),
         };
         commands.iter().for_each(|command| _ = copy.apply(command));
@@ -64,20 +64,20 @@ impl Catalog {
 
     /// A partial copy of the catalog: these topics, their dead-letter topics, and their sources. A
     /// whole copy would block the shard for long if the cluster has many topics.
-    fn excerpt(&self, ids: &[TopicId]) -> Catalog {
-        let mut excerpt = Catalog::with_layout(self.layout.clone());
-        (excerpt.level, excerpt.broker_config) = (self.level, self.broker_config.clone());
+    fn copied_range(&self, ids: &[TopicId]) -> Catalog {
+        let mut copied_range = Catalog::with_layout(self.layout.clone());
+        (copied_range.level, copied_range.broker_config) = (self.level, self.broker_config.clone());
         for topic in ids.iter().filter_map(|id| self.topic_by_id(id)) {
             let source = topic.letter_sources().next().and_then(|name| self.topic(name.as_bytes()));
             let followers = self.letter_followers(Some(&topic.id)).into_iter();
             let followers = followers.filter_map(|(id, _)| self.stored_topic(&id));
             for related in [topic].into_iter().chain(source).chain(followers) {
-                if excerpt.topic(related.name.as_bytes()).is_none() {
-                    excerpt.insert(related.clone());
+                if copied_range.topic(related.name.as_bytes()).is_none() {
+                    copied_range.insert(related.clone());
                 }
             }
         }
-        excerpt
+        copied_range
     }
 
     /// Whether the rules `after` may delete a record of a topic that the rules `before` keep.

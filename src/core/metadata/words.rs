@@ -58,8 +58,8 @@ impl Catalog {
             | Command::AllocateOwnProducerIds { count, .. } => {
                 format!("allocate {count} producer ids")
             }
-            Command::ChangeReceipts(change) => {
-                format!("change {} receipts of a mirror", change.receipts.len())
+            Command::ChangeFingerprints(change) => {
+                format!("change {} receipts of a mirror", change.fingerprints.len())
             }
             Command::SetLayout { layout } => format!("set layout {}", layout.epoch),
             Command::RaiseLevel { to, .. } => format!("raise the cluster level to {to}"),

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::image::ImagePart;
+use super::snapshot::StateSnapshotPart;
 use super::source_ends::SourceEnds;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_option};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -49,14 +49,14 @@ pub struct Header {
 pub enum Offer {
     /// The source only asks how far the copy is.
     Nothing,
-    Excerpt(Excerpt),
-    Image(ImagePart),
+    CopiedRange(CopiedRange),
+    StateSnapshot(StateSnapshotPart),
 }
 
 /// A range of a partition's log to copy: whole batches of one leader epoch. If the batches skip
 /// offsets, the records at those offsets were removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Excerpt {
+pub struct CopiedRange {
     /// The target only appends the batches if its copy ends at this offset.
     pub from: Offset,
     pub batches: Bytes,
@@ -140,12 +140,12 @@ impl Offer {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Offer::Nothing => out.push(0),
-            Offer::Excerpt(Excerpt { from, batches }) => {
+            Offer::CopiedRange(CopiedRange { from, batches }) => {
                 out.push(1);
                 out.extend(from.0.to_le_bytes());
                 put_bytes(out, batches);
             }
-            Offer::Image(part) => {
+            Offer::StateSnapshot(part) => {
                 out.push(2);
                 part.encode(out);
             }
@@ -155,11 +155,11 @@ impl Offer {
     fn decode(reader: &mut Reader<'_>, message: &Bytes) -> Result<Offer, DecodeError> {
         Ok(match reader.u8()? {
             0 => Offer::Nothing,
-            1 => Offer::Excerpt(Excerpt {
+            1 => Offer::CopiedRange(CopiedRange {
                 from: Offset(reader.i64()?),
                 batches: message.slice_ref(reader.bytes(usize::MAX)?),
             }),
-            2 => Offer::Image(ImagePart::decode(reader)?),
+            2 => Offer::StateSnapshot(StateSnapshotPart::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "offer of a move", tag }),
         })
     }

@@ -25,18 +25,18 @@
 //! open transactions is deleted if the partition is reopened.
 //!
 //! - `record`, `store`: the records in the journals of both groups, and the state that they make
-//! - `image`: the snapshot of the state that a partition has beside its batches
+//! - `snapshot`: the snapshot of the state that a partition has beside its batches
 //! - `source_ends`: how far the source has tiered and compacted the partition
 //! - `message`: the messages between the leaders of the two groups
 
-mod image;
 mod message;
 mod record;
+mod snapshot;
 mod source_ends;
 mod store;
 
-pub use image::{Epochs, Image, ImagePart};
-pub use message::{Adoption, Body, Envelope, Excerpt, Header, Holding, Offer};
+pub use message::{Adoption, Body, CopiedRange, Envelope, Header, Holding, Offer};
 pub use record::Record;
+pub use snapshot::{Epochs, StateSnapshot, StateSnapshotPart};
 pub use source_ends::SourceEnds;
-pub use store::{Arrival, Seal, Store};
+pub use store::{Arrival, Fence, Store};

@@ -1,8 +1,8 @@
 //! The records about moves, and their bytes. `docs/dev/formats.md` shows the format.
 
-use super::image::ImagePart;
+use super::snapshot::StateSnapshotPart;
 use super::source_ends::SourceEnds;
-use super::store::Seal;
+use super::store::Fence;
 use hutong_protocol::model::codec::{DecodeError, Reader, read_all};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Position, Term};
@@ -11,15 +11,15 @@ use hutong_protocol::model::position::{Position, Term};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
     /// In the source: the partition with this key is fenced, so it is closed to clients.
-    Sealed(PartitionKey, Seal),
+    Fenced(PartitionKey, Fence),
     /// In the source: the fence is lifted. If the partition has moved away, `left_by` is a version
     /// of the catalog in which that move is finished. Otherwise it is 0.
-    Unsealed { key: PartitionKey, left_by: u64 },
+    Unfenced { key: PartitionKey, left_by: u64 },
     /// In the target: the partition with this key is a copy that receives batches from the source.
     Copying(PartitionKey),
     /// In the target: the next chunk of a copy's state snapshot, with the term of its entry. With
     /// the last chunk, the target adopts the copy.
-    Image(PartitionKey, Term, ImagePart),
+    StateSnapshot(PartitionKey, Term, StateSnapshotPart),
     /// In the target: the partition with this key was deleted.
     Forgotten(PartitionKey),
     /// In either group: the partition with this key has a compaction deadline
@@ -37,10 +37,10 @@ impl Record {
     /// Appends the record's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let (tag, key) = match self {
-            Record::Sealed(key, _) => (1, key),
-            Record::Unsealed { key, .. } => (2, key),
+            Record::Fenced(key, _) => (1, key),
+            Record::Unfenced { key, .. } => (2, key),
             Record::Copying(key) => (3, key),
-            Record::Image(key, ..) => (4, key),
+            Record::StateSnapshot(key, ..) => (4, key),
             Record::Forgotten(key) => (5, key),
             Record::HasDeadline(key) => (6, key),
             Record::Erase(key, _) => (7, key),
@@ -49,9 +49,9 @@ impl Record {
         out.push(tag);
         out.extend(key.0.to_le_bytes());
         match self {
-            Record::Sealed(_, seal) => seal.encode(out),
-            Record::Unsealed { left_by, .. } => out.extend(left_by.to_le_bytes()),
-            Record::Image(_, term, part) => {
+            Record::Fenced(_, fence) => fence.encode(out),
+            Record::Unfenced { left_by, .. } => out.extend(left_by.to_le_bytes()),
+            Record::StateSnapshot(_, term, part) => {
                 out.extend(term.0.to_le_bytes());
                 part.encode(out);
             }
@@ -69,10 +69,12 @@ impl Record {
     fn decode(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
         let (tag, key) = (reader.u8()?, PartitionKey(reader.u32()?));
         Ok(match tag {
-            1 => Record::Sealed(key, Seal::decode(reader)?),
-            2 => Record::Unsealed { key, left_by: reader.u64()? },
+            1 => Record::Fenced(key, Fence::decode(reader)?),
+            2 => Record::Unfenced { key, left_by: reader.u64()? },
             3 => Record::Copying(key),
-            4 => Record::Image(key, Term(reader.u64()?), ImagePart::decode(reader)?),
+            4 => {
+                Record::StateSnapshot(key, Term(reader.u64()?), StateSnapshotPart::decode(reader)?)
+            }
             5 => Record::Forgotten(key),
             6 => Record::HasDeadline(key),
             7 => Record::Erase(key, Position(reader.u64()?)),

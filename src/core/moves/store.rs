@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::image::{Epochs, Image, ImagePart};
 use super::record::Record;
+use super::snapshot::{Epochs, StateSnapshot, StateSnapshotPart};
 use super::source_ends::SourceEnds;
 use hutong_protocol::limits::MOVES_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_option, read_list};
@@ -12,7 +12,7 @@ use hutong_protocol::model::position::{Position, Term};
 
 /// A fence. It closes a partition to clients during one attempt to hand it over to its copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Seal {
+pub struct Fence {
     pub copy: PartitionKey,
     pub attempt: u32,
 }
@@ -22,7 +22,7 @@ pub struct Seal {
 pub enum Arrival {
     /// The copy still receives batches. The source ends its open transactions, so the target writes
     /// no markers for them. `draft` joins the chunks of the state snapshot that have arrived.
-    Copying { draft: Option<ImagePart> },
+    Copying { draft: Option<StateSnapshotPart> },
     /// The copy is complete. It becomes the partition if the catalog finishes this attempt.
     /// `inherited` counts the transactions that were open in it. The target writes their markers
     /// itself, so a copy that has any can't be used for a later attempt.
@@ -32,7 +32,7 @@ pub enum Arrival {
 /// All that a Raft group remembers of moves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
-    seals: BTreeMap<PartitionKey, Seal>,
+    fences: BTreeMap<PartitionKey, Fence>,
     /// A catalog version that has the moves of all partitions which have left this Raft group, and
     /// whose fences are lifted. An older catalog still places them here, so a replica with an older
     /// catalog serves no partition.
@@ -48,8 +48,8 @@ pub struct Store {
 impl Store {
     /// The partitions that are fenced for a move, with their fences.
     #[inline]
-    pub fn seals(&self) -> &BTreeMap<PartitionKey, Seal> {
-        &self.seals
+    pub fn fences(&self) -> &BTreeMap<PartitionKey, Fence> {
+        &self.fences
     }
 
     /// The partitions that come or have come from other groups.
@@ -92,7 +92,7 @@ impl Store {
     }
 
     /// The chunks of a copy's state snapshot that have arrived so far, joined into one.
-    pub fn draft(&self, key: PartitionKey) -> Option<&ImagePart> {
+    pub fn draft(&self, key: PartitionKey) -> Option<&StateSnapshotPart> {
         match self.arrivals.get(&key)? {
             Arrival::Copying { draft } => draft.as_ref(),
             Arrival::Adopted { .. } => None,
@@ -103,11 +103,14 @@ impl Store {
     ///
     /// # Errors
     /// If the chunks of a snapshot don't fit together.
-    pub fn apply(&mut self, record: Record) -> Result<Option<(PartitionKey, Image)>, DecodeError> {
+    pub fn apply(
+        &mut self,
+        record: Record,
+    ) -> Result<Option<(PartitionKey, StateSnapshot)>, DecodeError> {
         match record {
-            Record::Sealed(key, seal) => _ = self.seals.insert(key, seal),
-            Record::Unsealed { key, left_by } => {
-                self.seals.remove(&key);
+            Record::Fenced(key, fence) => _ = self.fences.insert(key, fence),
+            Record::Unfenced { key, left_by } => {
+                self.fences.remove(&key);
                 self.left_by = self.left_by.max(left_by);
             }
             Record::Copying(key) => _ = self.arrivals.insert(key, Arrival::Copying { draft: None }),
@@ -118,8 +121,10 @@ impl Store {
             Record::SourceEnds(key, ends) => _ = self.source_ends.insert(key, ends),
             Record::HasDeadline(key) => _ = self.deadlines.entry(key).or_default(),
             Record::Erase(key, until) => self.erase(key, until),
-            Record::Image(key, term, part) => {
-                return Ok(self.add_part(key, term, part)?.map(|image| (key, image)));
+            Record::StateSnapshot(key, term, part) => {
+                return Ok(self
+                    .add_part(key, term, part)?
+                    .map(|state_snapshot| (key, state_snapshot)));
             }
         }
         Ok(None)
@@ -139,13 +144,13 @@ impl Store {
         &mut self,
         key: PartitionKey,
         term: Term,
-        part: ImagePart,
-    ) -> Result<Option<Image>, DecodeError> {
+        part: StateSnapshotPart,
+    ) -> Result<Option<StateSnapshot>, DecodeError> {
         let whole = match self.arrivals.remove(&key) {
             _ if part.at == 0 => part,
             Some(Arrival::Copying { draft: Some(mut draft) }) if draft.is_followed_by(&part) => {
                 draft.bytes.extend(part.bytes);
-                ImagePart { is_last: part.is_last, ..draft }
+                StateSnapshotPart { is_last: part.is_last, ..draft }
             }
             _ => return Err(DecodeError::Inconsistent("an image lacks a part".to_owned())),
         };
@@ -153,17 +158,17 @@ impl Store {
             self.arrivals.insert(key, Arrival::Copying { draft: Some(whole) });
             return Ok(None);
         }
-        let image = Image::decode(&whole.bytes)?;
-        let (attempt, inherited) = (whole.attempt, image.open.len() as u32);
-        let epochs = image.epochs.clone();
+        let state_snapshot = StateSnapshot::decode(&whole.bytes)?;
+        let (attempt, inherited) = (whole.attempt, state_snapshot.open.len() as u32);
+        let epochs = state_snapshot.epochs.clone();
         self.arrivals.insert(key, Arrival::Adopted { attempt, term, epochs, inherited });
-        Ok(Some(image))
+        Ok(Some(state_snapshot))
     }
 
     /// Drops all fences and unfinished copies, to match a catalog that has abandoned its moves and
     /// may have lost commands. `exists` says whether that catalog has a partition.
     pub(crate) fn abandon(&mut self, exists: impl Fn(PartitionKey) -> bool) {
-        self.seals.clear();
+        self.fences.clear();
         self.left_by = 0;
         self.arrivals
             .retain(|key, arrival| exists(*key) && matches!(arrival, Arrival::Adopted { .. }));
@@ -171,20 +176,20 @@ impl Store {
     }
 }
 
-impl ImagePart {
+impl StateSnapshotPart {
     /// Whether `next` continues the same snapshot, right after the bytes in `self`.
-    pub(crate) fn is_followed_by(&self, next: &ImagePart) -> bool {
+    pub(crate) fn is_followed_by(&self, next: &StateSnapshotPart) -> bool {
         (self.attempt, self.sum, self.bytes.len() as u64) == (next.attempt, next.sum, next.at)
     }
 }
 
-impl Seal {
+impl Fence {
     pub(super) fn encode(self, out: &mut Vec<u8>) {
         out.extend([self.copy.0, self.attempt].map(u32::to_le_bytes).as_flattened());
     }
 
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Seal, DecodeError> {
-        Ok(Seal { copy: PartitionKey(reader.u32()?), attempt: reader.u32()? })
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Fence, DecodeError> {
+        Ok(Fence { copy: PartitionKey(reader.u32()?), attempt: reader.u32()? })
     }
 }
 
@@ -209,7 +214,7 @@ impl Arrival {
     fn decode(reader: &mut Reader<'_>) -> Result<Arrival, DecodeError> {
         Ok(match reader.u8()? {
             1 => Arrival::Copying { draft: None },
-            2 => Arrival::Copying { draft: Some(ImagePart::decode(reader)?) },
+            2 => Arrival::Copying { draft: Some(StateSnapshotPart::decode(reader)?) },
             3 => Arrival::Adopted {
                 attempt: reader.u32()?,
                 term: Term(reader.u64()?),
@@ -228,9 +233,9 @@ impl crate::replicated::Store for Store {
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.left_by.to_le_bytes());
-        put_list(out, &self.seals, |out, (key, seal)| {
+        put_list(out, &self.fences, |out, (key, fence)| {
             out.extend(key.0.to_le_bytes());
-            seal.encode(out);
+            fence.encode(out);
         });
         put_list(out, &self.arrivals, |out, (key, arrival)| {
             out.extend(key.0.to_le_bytes());
@@ -252,8 +257,8 @@ impl crate::replicated::Store for Store {
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
         let reader = &mut Reader::new(bytes);
         self.left_by = reader.u64()?;
-        self.seals = read_list(reader, usize::MAX, |reader| {
-            Ok((PartitionKey(reader.u32()?), Seal::decode(reader)?))
+        self.fences = read_list(reader, usize::MAX, |reader| {
+            Ok((PartitionKey(reader.u32()?), Fence::decode(reader)?))
         })?;
         self.arrivals = read_list(reader, usize::MAX, |reader| {
             Ok((PartitionKey(reader.u32()?), Arrival::decode(reader)?))

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use crate::packs::claim_names::{ClaimName, family, is_split, since_adoption};
-use crate::packs::claims::{Claims, Halt, Holdings, LastEntries, Reading};
+use crate::packs::claims::{Claims, Halt, LastEntries, LiveObjects, Reading};
 use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_protocol::model::position::{LogIndex, Term};
 
@@ -176,7 +176,7 @@ pub fn rank<'a>(
     bucket: &mut dyn Claims,
     all: &'a [ClaimName],
     is_wanted: impl Fn(&ClaimName) -> bool,
-    mut on_read: impl FnMut(&ClaimName, Holdings),
+    mut on_read: impl FnMut(&ClaimName, LiveObjects),
 ) -> Result<Ranking<'a>, Halt> {
     let mut ranker = Ranker::new(all);
     for name in all.iter().filter(|name| name.is_backup() && is_wanted(name)) {

@@ -35,7 +35,7 @@ pub trait Claims: fmt::Display {
     fn try_read(&mut self, name: &ClaimName) -> Result<Reading, Halt>;
 
     /// Reads a claim, and fails if it is unreadable. Returns `None` if the claim has been deleted.
-    fn read(&mut self, name: &ClaimName) -> Result<Option<Holdings>, Halt> {
+    fn read(&mut self, name: &ClaimName) -> Result<Option<LiveObjects>, Halt> {
         match self.try_read(name)? {
             Reading::Held(held) => Ok(Some(held)),
             Reading::Gone => Ok(None),
@@ -53,7 +53,7 @@ pub trait Claims: fmt::Display {
 /// The result of reading a claim that a listing of the bucket has shown.
 #[derive(Debug)]
 pub enum Reading {
-    Held(Holdings),
+    Held(LiveObjects),
     /// The claim was deleted after the bucket was listed.
     Gone,
     /// The claim is damaged, was written by a later release, or may not be read by this user. The
@@ -63,7 +63,7 @@ pub enum Reading {
 
 /// The contents of a claim that decide which objects may be deleted, and which backup is newest.
 #[derive(Clone, Debug, Default)]
-pub struct Holdings {
+pub struct LiveObjects {
     /// The packs and indexes that the claim holds, by Raft group.
     pub spans: Vec<(RaftGroupId, Span)>,
     /// The number that each Raft group gives to its next object. Only the claim of a running
@@ -74,7 +74,7 @@ pub struct Holdings {
     pub last_entries: LastEntries,
 }
 
-impl Holdings {
+impl LiveObjects {
     /// The names of the packs and indexes that the claim holds.
     pub fn packs(&self) -> impl Iterator<Item = Name> {
         self.spans.iter().flat_map(|(group, span)| span.names(*group))
@@ -92,7 +92,7 @@ impl Holdings {
 
     /// Whether two claims hold different objects under the same group and number. One cluster never
     /// does that, so the claims must come from two clusters.
-    pub(super) fn contradicts(&self, other: &Holdings) -> bool {
+    pub(super) fn contradicts(&self, other: &LiveObjects) -> bool {
         let by_last_number = BTreeMap::from_iter(
             other.spans.iter().map(|(group, span)| ((*group, span.last), span)),
         );
@@ -105,7 +105,7 @@ impl Holdings {
     }
 
     /// Whether this claim has a higher next object number than the other claim, in any Raft group.
-    pub(super) fn is_ahead_of(&self, other: &Holdings) -> bool {
+    pub(super) fn is_ahead_of(&self, other: &LiveObjects) -> bool {
         self.next.iter().flatten().any(|(group, next)| *next > other.next_of(*group))
     }
 
@@ -124,7 +124,7 @@ pub struct Needs {
 }
 
 impl Needs {
-    pub fn add(&mut self, name: &ClaimName, held: Holdings) {
+    pub fn add(&mut self, name: &ClaimName, held: LiveObjects) {
         for (group, span) in held.spans {
             self.packs.add(group, span);
         }

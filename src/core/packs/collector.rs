@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use crate::packs::Name;
 use crate::packs::backups::{self, Progress, Ranker, Ranking, Unreadable};
 use crate::packs::claim_names::{ClaimKind, ClaimName, family, is_split, since_adoption};
-use crate::packs::claims::{Claims, Halt, Holdings, Needs, Objects};
+use crate::packs::claims::{Claims, Halt, LiveObjects, Needs, Objects};
 
 /// How many times the claims are listed again at most, to get two equal listings in a row.
 const LISTINGS_MAX: usize = 10;
@@ -41,7 +41,7 @@ struct Tally {
 }
 
 impl Tally {
-    fn add(&mut self, name: &ClaimName, held: Holdings) {
+    fn add(&mut self, name: &ClaimName, held: LiveObjects) {
         self.read.insert(name.text.clone(), Progress::of(&held.last_entries));
         self.needs.entry(name.owner).or_default().add(name, held);
     }
@@ -111,7 +111,7 @@ impl Inventory {
 pub fn check_alone(
     bucket: &mut dyn Claims,
     owner: u64,
-    own: &Holdings,
+    own: &LiveObjects,
     before: &[ClaimName],
 ) -> Result<(), Halt> {
     let all = bucket.list()?;
@@ -226,7 +226,7 @@ enum Completeness {
 }
 
 impl Completeness {
-    fn of(backup: &Holdings, objects: &Objects) -> Completeness {
+    fn of(backup: &LiveObjects, objects: &Objects) -> Completeness {
         if !backup.has_parts(objects) {
             Completeness::LacksParts
         } else if backup.missing_packs(objects).next().is_some() {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::partition::index::{Index, Landmark, Stored};
+use crate::partition::index::{Index, IndexEntry, Stored};
 use crate::partition::producers::{NO_MARKER, Producer, Producers, Remembered};
 use crate::partition::{EpochStart, Partition};
 use hutong_protocol::model::codec::{DecodeError, Reader};
@@ -10,7 +10,7 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position, Term};
 
 /// The encoded size of a sparse index entry, which is four numbers.
-const LANDMARK_BYTES: usize = 32;
+const INDEX_ENTRY_BYTES: usize = 32;
 
 impl Partition {
     /// Appends the partition to `out`, up to its high watermark. `uncommitted` is the size of the
@@ -105,16 +105,16 @@ impl Producers {
 fn encode_index(index: &Stored<'_>, out: &mut Vec<u8>) {
     put(out, index.bytes_appended);
     put(out, index.max_timestamp.unwrap_or(i64::MIN) as u64);
-    put(out, (index.landmarks.len() + index.more.len()) as u64);
-    for landmark in index.landmarks.clone().chain(&index.more) {
-        let mut line = [0; LANDMARK_BYTES];
-        line[0..8].copy_from_slice(&landmark.offset.0.to_le_bytes());
-        line[8..16].copy_from_slice(&landmark.entry.0.to_le_bytes());
+    put(out, (index.index_entries.len() + index.more.len()) as u64);
+    for index_entry in index.index_entries.clone().chain(&index.more) {
+        let mut line = [0; INDEX_ENTRY_BYTES];
+        line[0..8].copy_from_slice(&index_entry.offset.0.to_le_bytes());
+        line[8..16].copy_from_slice(&index_entry.entry.0.to_le_bytes());
         // `bytes_before` may be an estimate that includes uncommitted runs. A checkpoint leaves
         // those out, so cap it.
-        let bytes_before = landmark.bytes_before.min(index.bytes_appended);
+        let bytes_before = index_entry.bytes_before.min(index.bytes_appended);
         line[16..24].copy_from_slice(&bytes_before.to_le_bytes());
-        line[24..32].copy_from_slice(&landmark.max_timestamp_before.to_le_bytes());
+        line[24..32].copy_from_slice(&index_entry.max_timestamp_before.to_le_bytes());
         out.extend_from_slice(&line);
     }
 }
@@ -122,15 +122,15 @@ fn encode_index(index: &Stored<'_>, out: &mut Vec<u8>) {
 fn decode_index(reader: &mut Reader<'_>) -> Result<Index, DecodeError> {
     let bytes_appended = reader.u64()?;
     let max_timestamp = Some(reader.u64()? as i64).filter(|timestamp| *timestamp != i64::MIN);
-    let landmarks = list(reader, |reader| {
-        Ok(Landmark {
+    let index_entries = list(reader, |reader| {
+        Ok(IndexEntry {
             offset: Offset(reader.u64()? as i64),
             entry: Position(reader.u64()?),
             bytes_before: reader.u64()?,
             max_timestamp_before: reader.u64()? as i64,
         })
     })?;
-    Ok(Index::from_parts(landmarks, bytes_appended, max_timestamp))
+    Ok(Index::from_parts(index_entries, bytes_appended, max_timestamp))
 }
 
 fn decode_producers(reader: &mut Reader<'_>) -> Result<Producers, DecodeError> {

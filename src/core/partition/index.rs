@@ -13,10 +13,10 @@ use crate::partition::older_runs::{CachedRun, OlderRuns};
 use hutong_protocol::model::position::{Offset, Position};
 
 /// A partition's sparse index gets a new entry after this many bytes of the partition's records.
-const LANDMARK_BYTES: u64 = 16 << 10;
+const INDEX_INTERVAL_BYTES: u64 = 16 << 10;
 /// The sparse index also gets a new entry after this many bytes of the journal. So the records of a
 /// small partition are found without reading much of the other partitions in that journal.
-const LANDMARK_JOURNAL_BYTES: u64 = 64 << 20;
+const INDEX_INTERVAL_JOURNAL_BYTES: u64 = 64 << 20;
 
 /// How many of a partition's newest runs are checked for an offset, before all its recent runs are
 /// searched.
@@ -47,7 +47,7 @@ impl RunPlace {
 /// An entry of the sparse index: an offset, and the journal position from which a reader finds that
 /// offset and all later ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Landmark {
+pub struct IndexEntry {
     /// The first offset of the run at this place.
     pub offset: Offset,
     pub entry: Position,
@@ -59,9 +59,9 @@ pub struct Landmark {
     pub max_timestamp_before: i64,
 }
 
-impl Landmark {
-    fn at(run: &RunPlace, bytes_before: u64, timestamp_before: Option<i64>) -> Landmark {
-        Landmark {
+impl IndexEntry {
+    fn at(run: &RunPlace, bytes_before: u64, timestamp_before: Option<i64>) -> IndexEntry {
+        IndexEntry {
             offset: run.base_offset,
             entry: run.entry,
             bytes_before,
@@ -82,7 +82,7 @@ pub enum ReadStart {
 /// The index of one partition.
 #[derive(Clone, Debug, Default)]
 pub struct Index {
-    landmarks: VecDeque<Landmark>,
+    index_entries: VecDeque<IndexEntry>,
     /// The runs before `recent` that are still in the cache.
     older: OlderRuns,
     /// The runs in the cache's recent entries, oldest first. Until the next `follow_cache`, the
@@ -131,10 +131,10 @@ impl Index {
             }
             let bytes_before = self.bytes_appended - self.recent_bytes;
             self.recent_bytes -= u64::from(run.bytes);
-            let landmark = Landmark::at(&run, bytes_before, self.evicted_max_timestamp);
+            let index_entry = IndexEntry::at(&run, bytes_before, self.evicted_max_timestamp);
             self.evicted_max_timestamp = self.evicted_max_timestamp.max(Some(run.max_timestamp));
-            if self.landmarks.back().is_none_or(|last| is_far(last, &landmark)) {
-                self.landmarks.push_back(landmark);
+            if self.index_entries.back().is_none_or(|last| is_far(last, &index_entry)) {
+                self.index_entries.push_back(index_entry);
             }
         }
         free_unused(&mut self.recent);
@@ -148,45 +148,47 @@ impl Index {
             let run = self.recent.pop_back().expect("it was just seen");
             self.recent_bytes -= u64::from(run.bytes);
         }
-        while self.landmarks.back().is_some_and(|landmark| landmark.entry >= cut) {
-            self.landmarks.pop_back();
+        while self.index_entries.back().is_some_and(|index_entry| index_entry.entry >= cut) {
+            self.index_entries.pop_back();
         }
         // `bytes_before` may be an estimate that includes the truncated runs, so cap it.
-        if let Some(last) = self.landmarks.back_mut() {
+        if let Some(last) = self.index_entries.back_mut() {
             last.bytes_before = last.bytes_before.min(self.bytes_appended - self.recent_bytes);
         }
     }
 
     /// Forgets sparse index entries and runs that are only needed for offsets before `log_start`.
     pub fn trim(&mut self, log_start: Offset) {
-        while self.landmarks.get(1).is_some_and(|next| next.offset <= log_start) {
-            self.landmarks.pop_front();
+        while self.index_entries.get(1).is_some_and(|next| next.offset <= log_start) {
+            self.index_entries.pop_front();
         }
         let all_recent = self.recent.front().is_some_and(|run| run.base_offset <= log_start);
         if all_recent {
-            self.landmarks.clear();
+            self.index_entries.clear();
         }
-        free_unused(&mut self.landmarks);
+        free_unused(&mut self.index_entries);
     }
 
     /// The first offset that the index can find.
     pub fn first_offset(&self) -> Option<Offset> {
         let recent = self.recent.front().map(|run| run.base_offset);
-        self.landmarks.front().map(|landmark| landmark.offset).or(recent)
+        self.index_entries.front().map(|index_entry| index_entry.offset).or(recent)
     }
 
     /// The first sparse index entry at one of these offsets.
-    pub(crate) fn landmark_within(&self, offsets: Range<Offset>) -> Option<&Landmark> {
-        let at = self.landmarks.partition_point(|landmark| landmark.offset < offsets.start);
-        self.landmarks.get(at).filter(|landmark| landmark.offset < offsets.end)
+    pub(crate) fn index_entry_within(&self, offsets: Range<Offset>) -> Option<&IndexEntry> {
+        let at =
+            self.index_entries.partition_point(|index_entry| index_entry.offset < offsets.start);
+        self.index_entries.get(at).filter(|index_entry| index_entry.offset < offsets.end)
     }
 
     /// The first indexed place after the journal entry at `entry`. If there is none, the result
     /// stands for the log end, `end`.
-    pub(crate) fn landmark_behind(&self, entry: Position, end: Offset) -> Landmark {
-        let landmark = self.landmarks.iter().find(|landmark| landmark.entry > entry).copied();
+    pub(crate) fn index_entry_behind(&self, entry: Position, end: Offset) -> IndexEntry {
+        let index_entry =
+            self.index_entries.iter().find(|index_entry| index_entry.entry > entry).copied();
         let run = self.recent.iter().find(|run| run.entry > entry);
-        landmark.unwrap_or_else(|| Landmark {
+        index_entry.unwrap_or_else(|| IndexEntry {
             offset: run.map_or(end, |run| run.base_offset),
             entry: run.map_or(Position(u64::MAX), |run| run.entry),
             bytes_before: self.bytes_appended,
@@ -196,21 +198,22 @@ impl Index {
 
     /// Forgets the runs before `next`, which are settled, except for those in the cache from
     /// `cache_start` on. The log ends at `end`.
-    pub(super) fn release(&mut self, mut next: Landmark, end: Offset, cache_start: Position) {
+    pub(super) fn release(&mut self, mut next: IndexEntry, end: Offset, cache_start: Position) {
         self.follow_cache(cache_start, next.entry);
-        let settled = self.landmarks.partition_point(|landmark| landmark.entry < next.entry);
-        if let Some(last) = self.landmarks.drain(..settled).next_back() {
+        let settled =
+            self.index_entries.partition_point(|index_entry| index_entry.entry < next.entry);
+        if let Some(last) = self.index_entries.drain(..settled).next_back() {
             next.max_timestamp_before = next.max_timestamp_before.max(last.max_timestamp_before);
         }
         // The remaining runs before the first sparse index entry would be unreachable, so `next`
         // becomes the new first entry.
         if next.offset < self.first_offset().unwrap_or(end) {
-            let known = self.landmarks.front().map(|landmark| landmark.bytes_before);
+            let known = self.index_entries.front().map(|index_entry| index_entry.bytes_before);
             let known = known.unwrap_or(self.bytes_appended - self.recent_bytes);
             next.bytes_before = next.bytes_before.min(known);
-            self.landmarks.push_front(next);
+            self.index_entries.push_front(next);
         }
-        self.landmarks.shrink_to(2 * self.landmarks.len());
+        self.index_entries.shrink_to(2 * self.index_entries.len());
     }
 
     /// How many bytes were appended to the partition before the place that [`Index::position_of`]
@@ -234,9 +237,9 @@ impl Index {
             let is_recent = entry >= recent_start;
             return Some(if is_recent { ReadStart::Recent(at) } else { ReadStart::Journal(entry) });
         }
-        let after = self.landmarks.partition_point(|landmark| landmark.offset <= offset);
-        let landmark = self.landmarks.get(after.checked_sub(1)?)?;
-        Some(ReadStart::Journal(landmark.entry))
+        let after = self.index_entries.partition_point(|index_entry| index_entry.offset <= offset);
+        let index_entry = self.index_entries.get(after.checked_sub(1)?)?;
+        Some(ReadStart::Journal(index_entry.entry))
     }
 
     /// The journal position from which a reader finds the batch with this offset.
@@ -294,13 +297,14 @@ impl Index {
         if self.max_timestamp.is_none_or(|largest| largest < timestamp) {
             return None;
         }
-        let after =
-            self.landmarks.partition_point(|landmark| landmark.max_timestamp_before < timestamp);
+        let after = self
+            .index_entries
+            .partition_point(|index_entry| index_entry.max_timestamp_before < timestamp);
         // The record with that timestamp may have been deleted or settled.
         if self.evicted_max_timestamp.is_some_and(|largest| largest >= timestamp)
-            && let Some(landmark) = self.landmarks.get(after.saturating_sub(1))
+            && let Some(index_entry) = self.index_entries.get(after.saturating_sub(1))
         {
-            return Some(landmark.offset);
+            return Some(index_entry.offset);
         }
         self.recent.iter().find(|run| run.max_timestamp >= timestamp).map(|run| run.base_offset)
     }
@@ -328,10 +332,10 @@ impl Index {
         let mut found = None;
         let mut recent_before = bytes_total - self.recent_bytes;
         let mut max_timestamp = self.evicted_max_timestamp.unwrap_or(i64::MIN);
-        for landmark in &self.landmarks {
-            let bytes_behind = bytes_total - landmark.bytes_before;
-            match retention.drops(bytes_behind, landmark.max_timestamp_before) {
-                Some(true) if landmark.offset <= end => found = Some(landmark.offset),
+        for index_entry in &self.index_entries {
+            let bytes_behind = bytes_total - index_entry.bytes_before;
+            match retention.drops(bytes_behind, index_entry.max_timestamp_before) {
+                Some(true) if index_entry.offset <= end => found = Some(index_entry.offset),
                 None => {}
                 _ => return found,
             }
@@ -355,20 +359,20 @@ impl Index {
 
     /// Roughly how many bytes the partition has from `offset` on.
     pub(crate) fn bytes_from(&self, offset: Offset) -> u64 {
-        let after = self.landmarks.partition_point(|landmark| landmark.offset <= offset);
+        let after = self.index_entries.partition_point(|index_entry| index_entry.offset <= offset);
         let recent_start = self.recent.front().map(|run| run.base_offset);
         if recent_start.is_some_and(|start| start <= offset) {
             let at = self.recent.partition_point(|run| run.last_offset < offset);
             return self.recent.range(at..).map(|run| u64::from(run.bytes)).sum();
         }
-        let before = after.checked_sub(1).map_or(0, |at| self.landmarks[at].bytes_before);
+        let before = after.checked_sub(1).map_or(0, |at| self.index_entries[at].bytes_before);
         self.bytes_appended - before
     }
 
     /// A lower bound for the bytes of the partition's batches from `offset` on.
     pub(crate) fn bytes_at_least(&self, offset: Offset) -> u64 {
-        if let Some(landmark) = self.landmark_within(offset..Offset(i64::MAX)) {
-            return self.bytes_appended - landmark.bytes_before;
+        if let Some(index_entry) = self.index_entry_within(offset..Offset(i64::MAX)) {
+            return self.bytes_appended - index_entry.bytes_before;
         }
         let at = self.recent.partition_point(|run| run.base_offset < offset);
         self.recent.range(at..).map(|run| u64::from(run.bytes)).sum()
@@ -387,36 +391,37 @@ impl Index {
     /// The index as a checkpoint stores it: with only sparse index entries, as after a restart. It
     /// covers the runs before `end`. `bytes` is the size of the runs after that.
     pub(super) fn stored(&self, end: Offset, bytes: u64) -> Stored<'_> {
-        let landmarks = self.landmarks.partition_point(|landmark| landmark.offset < end);
+        let index_entries =
+            self.index_entries.partition_point(|index_entry| index_entry.offset < end);
         let mut stored = Stored {
-            landmarks: self.landmarks.range(..landmarks),
+            index_entries: self.index_entries.range(..index_entries),
             more: Vec::new(),
             // `bytes_appended` may be less than `bytes` if the partition was deleted and created
             // again while the uncommitted runs were under way.
             bytes_appended: self.bytes_appended.saturating_sub(bytes),
             max_timestamp: self.evicted_max_timestamp,
         };
-        let mut last = landmarks.checked_sub(1).map(|last| self.landmarks[last]);
+        let mut last = index_entries.checked_sub(1).map(|last| self.index_entries[last]);
         let mut bytes_before = self.bytes_appended - self.recent_bytes;
         for run in self.recent.iter().take_while(|run| run.base_offset < end) {
-            let landmark = Landmark::at(run, bytes_before, stored.max_timestamp);
+            let index_entry = IndexEntry::at(run, bytes_before, stored.max_timestamp);
             bytes_before += u64::from(run.bytes);
             stored.max_timestamp = stored.max_timestamp.max(Some(run.max_timestamp));
-            if last.is_none_or(|last| is_far(&last, &landmark)) {
-                last = Some(landmark);
-                stored.more.push(landmark);
+            if last.is_none_or(|last| is_far(&last, &index_entry)) {
+                last = Some(index_entry);
+                stored.more.push(index_entry);
             }
         }
         stored
     }
 
     pub(super) fn from_parts(
-        landmarks: Vec<Landmark>,
+        index_entries: Vec<IndexEntry>,
         bytes_appended: u64,
         max_timestamp: Option<i64>,
     ) -> Index {
         Index {
-            landmarks: landmarks.into(),
+            index_entries: index_entries.into(),
             bytes_appended,
             max_timestamp,
             evicted_max_timestamp: max_timestamp,
@@ -429,8 +434,8 @@ impl Index {
 pub(super) struct Stored<'a> {
     /// The existing sparse index entries. `more` has the additional ones that cover the recent
     /// runs.
-    pub landmarks: vec_deque::Iter<'a, Landmark>,
-    pub more: Vec<Landmark>,
+    pub index_entries: vec_deque::Iter<'a, IndexEntry>,
+    pub more: Vec<IndexEntry>,
     pub bytes_appended: u64,
     pub max_timestamp: Option<i64>,
 }
@@ -463,9 +468,9 @@ impl Retention {
     }
 }
 
-fn is_far(last: &Landmark, next: &Landmark) -> bool {
-    next.bytes_before - last.bytes_before >= LANDMARK_BYTES
-        || next.entry.0 - last.entry.0 >= LANDMARK_JOURNAL_BYTES
+fn is_far(last: &IndexEntry, next: &IndexEntry) -> bool {
+    next.bytes_before - last.bytes_before >= INDEX_INTERVAL_BYTES
+        || next.entry.0 - last.entry.0 >= INDEX_INTERVAL_JOURNAL_BYTES
 }
 
 #[cfg(test)]
@@ -495,16 +500,19 @@ mod tests {
         for offset in 0..=100 {
             let counted = index.bytes_at_least(Offset(offset));
             let real = 1024 * (100 - offset as u64);
-            assert!((counted..counted + LANDMARK_BYTES).contains(&real), "{counted} from {offset}");
+            assert!(
+                (counted..counted + INDEX_INTERVAL_BYTES).contains(&real),
+                "{counted} from {offset}"
+            );
         }
     }
 
     #[test]
-    fn an_estimate_of_bytes_counts_no_runs_that_were_cut_off() {
+    fn an_estimate_of_bytes_counts_no_runs_that_were_truncated() {
         let mut index = of_runs(5, 100);
         index.evict_before(Position(5));
         let (offset, entry) = (Offset(2), Position(1));
-        let next = Landmark { offset, entry, bytes_before: u64::MAX, max_timestamp_before: 0 };
+        let next = IndexEntry { offset, entry, bytes_before: u64::MAX, max_timestamp_before: 0 };
         index.release(next, Offset(10), Position(5));
         index.truncate(Position(3), 400);
         assert!(index.bytes_from(offset) <= 400);
@@ -514,9 +522,9 @@ mod tests {
 
     #[test]
     fn a_partition_that_was_busy_frees_its_memory() {
-        let mut index = of_runs(10_000, LANDMARK_BYTES as u32);
+        let mut index = of_runs(10_000, INDEX_INTERVAL_BYTES as u32);
         index.evict_before(Position(u64::MAX));
         index.trim(Offset(20_000));
-        assert!(index.recent.capacity() + index.landmarks.capacity() < 10);
+        assert!(index.recent.capacity() + index.index_entries.capacity() < 10);
     }
 }

@@ -9,7 +9,7 @@
 //! partition's open transactions and its last stable offset, and `aborted` the packed list of
 //! aborted ones.
 
-use crate::partition::index::{Index, Landmark, RunPlace};
+use crate::partition::index::{Index, IndexEntry, RunPlace};
 use crate::partition::producers::Producers;
 use crate::partition::silence::Silence;
 use crate::partition::transactions::Transactions;
@@ -177,7 +177,7 @@ impl Partition {
 
     /// Notes that the records before `next` are settled, so that the journal needn't keep them.
     /// Their runs from `older_start` on stay listed, since they are still in the journal cache.
-    pub fn release(&mut self, next: Landmark, older_start: Option<Position>) {
+    pub fn release(&mut self, next: IndexEntry, older_start: Option<Position>) {
         self.index.release(next, self.log_end, older_start.unwrap_or(next.entry));
     }
 

@@ -8,10 +8,10 @@
 
 use std::ops::Range;
 
-use super::lane::LostLock;
 use super::live::{Env, Live, Lock, Owner};
+use super::priority_level::LostLock;
 use super::ranges::size;
-use super::record::{Cause, GIVEN_BACK, Span};
+use super::record::{Cause, GIVEN_BACK, RangeState};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::model::time::Time;
@@ -113,7 +113,7 @@ impl Live {
         let live =
             all.iter().map(|(offsets, verdict)| (offsets.start.max(start)..offsets.end, *verdict));
         let live = live.filter(|(offsets, _)| !offsets.is_empty());
-        let seen = self.lanes.iter().map(|lane| lane.next).fold(0, i64::max);
+        let seen = self.levels.iter().map(|level| level.next).fold(0, i64::max);
         let mut has_lost_locks = false;
         for (offsets, verdict) in live.clone() {
             let own = self.locks.within(offsets.clone()).filter(|(_, lock)| is_own(lock));
@@ -142,7 +142,7 @@ impl Live {
     /// How many of these offsets had a lock that ended with a connection or a leader, and that this
     /// member of a share group may get back.
     fn lost_by(&self, member: u64, offsets: &Range<i64>) -> u64 {
-        let all = self.lanes.iter().flat_map(|lane| lane.lost_locks.within(offsets.clone()));
+        let all = self.levels.iter().flat_map(|level| level.lost_locks.within(offsets.clone()));
         let own = all.filter(|(_, lost)| lost.member.is_none_or(|loser| loser == member));
         own.map(|(part, _)| size(&part)).sum()
     }
@@ -150,13 +150,14 @@ impl Live {
     /// Locks these offsets again where their locks ended with a connection or a leader, so that the
     /// consumer's acknowledgement can be carried out.
     fn lock_again(&mut self, owner: Owner, offsets: &Range<i64>) {
-        for (lane, at) in self.lanes.iter_mut().zip(0..) {
-            for (offsets, LostLock { deliveries, due, .. }) in lane.lost_locks.take(offsets.clone())
+        for (level, at) in self.levels.iter_mut().zip(0..) {
+            for (offsets, LostLock { deliveries, due, .. }) in
+                level.lost_locks.take(offsets.clone())
             {
-                lane.take_ready(offsets.clone());
-                lane.take_later(offsets.clone(), due);
-                lane.note(offsets.clone(), Some(Span::Open { deliveries, due: 0 }));
-                let lock = Lock { owner, kept_for: None, until: Time(0), lane: at, deliveries };
+                level.take_ready(offsets.clone());
+                level.take_later(offsets.clone(), due);
+                level.note(offsets.clone(), Some(RangeState::Open { deliveries, due: 0 }));
+                let lock = Lock { owner, kept_for: None, until: Time(0), level: at, deliveries };
                 self.locks.put(offsets, lock);
             }
         }
@@ -164,7 +165,7 @@ impl Live {
 
     fn judge(&mut self, env: &Env<'_>, offsets: Range<i64>, lock: Lock, verdict: Verdict) {
         let count = size(&offsets);
-        let span = match verdict {
+        let state = match verdict {
             Verdict::Gap => None,
             Verdict::Accept => {
                 self.counts.accepted += count;
@@ -184,7 +185,7 @@ impl Live {
                 return self.locks.put(offsets, Lock { until, ..lock });
             }
         };
-        self.lanes[usize::from(lock.lane)].put(offsets, span);
+        self.levels[usize::from(lock.level)].put(offsets, state);
     }
 
     /// The state of records after a failed delivery. They are retried with exponential backoff,
@@ -196,7 +197,7 @@ impl Live {
         count: u64,
         lock: Lock,
         at_once: i64,
-    ) -> Option<Span> {
+    ) -> Option<RangeState> {
         let (rules, deliveries) = (&env.rules, lock.deliveries);
         if u32::from(deliveries) >= rules.deliveries_max {
             return self.after_last(env, count, lock, Cause::DeliveredTooOften);
@@ -205,12 +206,18 @@ impl Live {
         let backoff = doubled.min(rules.backoff_max_ms.into());
         // Add 1 ms, since a part of the current millisecond has passed already.
         let due = if backoff > 0 { env.now.wallclock.0 + backoff + 1 } else { at_once };
-        Some(Span::Open { deliveries, due })
+        Some(RangeState::Open { deliveries, due })
     }
 
-    fn after_last(&mut self, env: &Env<'_>, count: u64, lock: Lock, cause: Cause) -> Option<Span> {
+    fn after_last(
+        &mut self,
+        env: &Env<'_>,
+        count: u64,
+        lock: Lock,
+        cause: Cause,
+    ) -> Option<RangeState> {
         self.counts.dead += if env.rules.has_letters { 0 } else { count };
-        env.rules.has_letters.then_some(Span::Dying { deliveries: lock.deliveries, cause })
+        env.rules.has_letters.then_some(RangeState::Dying { deliveries: lock.deliveries, cause })
     }
 
     /// Ends the locks whose time is up.
@@ -251,17 +258,17 @@ impl Live {
             if has_lost_session && lock.deliveries == 1 {
                 env.rules.backoff_ms = env.rules.hand_back_ms;
             }
-            let span = self.after_failure(&env, size(&offsets), lock, at_once);
-            let lane = &mut self.lanes[usize::from(lock.lane)];
-            let parked = lane.parked();
-            lane.put(offsets.clone(), span);
+            let state = self.after_failure(&env, size(&offsets), lock, at_once);
+            let level = &mut self.levels[usize::from(lock.level)];
+            let parked = level.parked();
+            level.put(offsets.clone(), state);
             // A record that was delivered before order by key was switched on may now have to wait
             // for an earlier record with its key. Its consumer can't get the lock back then.
-            if let Some(Span::Open { deliveries, due }) = span
+            if let Some(RangeState::Open { deliveries, due }) = state
                 && member.is_some()
-                && lane.parked() == parked
+                && level.parked() == parked
             {
-                lane.lost_locks.put(offsets, LostLock { member, deliveries, due });
+                level.lost_locks.put(offsets, LostLock { member, deliveries, due });
             }
         }
     }

@@ -6,28 +6,28 @@ use std::ops::Range;
 
 use super::acknowledge::Refusal;
 use super::live::{Env, Live};
-use super::record::{Cause, Span};
+use super::record::{Cause, RangeState};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::job_fields::{JobSpan, JobState, SPANS_MAX};
+use hutong_protocol::kafka::job_fields::{JobRange, JobState, RANGES_MAX};
 
 /// Collects the first offset ranges of a queue for a listing, in the order in which they are shown.
 #[derive(Debug)]
-pub struct FirstSpans {
+pub struct FirstRanges {
     from: Option<i64>,
     max: usize,
     /// The ranges kept so far. The key is the sort order: whether the range comes after the
     /// delivered ones, its first offset, and a serial number. Ranges of records that aren't tracked
     /// one by one overlap with others, so the first two values aren't unique.
-    kept: BTreeMap<(bool, i64, usize), JobSpan>,
+    kept: BTreeMap<(bool, i64, usize), JobRange>,
     /// How many offset ranges were offered.
     pub offered: usize,
 }
 
-impl FirstSpans {
+impl FirstRanges {
     /// Keeps at most `max` ranges. With `from`, these are the ones with the lowest offsets from
     /// there on. Without it, ranges that were delivered at least once come first.
-    pub fn new(from: Option<i64>, max: usize) -> FirstSpans {
-        FirstSpans { from, max: max.min(SPANS_MAX), kept: BTreeMap::new(), offered: 0 }
+    pub fn new(from: Option<i64>, max: usize) -> FirstRanges {
+        FirstRanges { from, max: max.min(RANGES_MAX), kept: BTreeMap::new(), offered: 0 }
     }
 
     /// Keeps an offset range, if it is among the first ones so far.
@@ -44,11 +44,11 @@ impl FirstSpans {
             }
             self.kept.pop_last();
         }
-        self.kept.insert(key, JobSpan { offsets, deliveries, state });
+        self.kept.insert(key, JobRange { offsets, deliveries, state });
     }
 
     /// The offset ranges, and whether any were left out.
-    pub fn finish(self) -> (Vec<JobSpan>, bool) {
+    pub fn finish(self) -> (Vec<JobRange>, bool) {
         (self.kept.into_values().collect(), self.offered > self.max)
     }
 }
@@ -56,36 +56,36 @@ impl FirstSpans {
 impl Live {
     /// Passes the queue's unfinished records to `first`. The work grows with the records that the
     /// queue tracks one by one, which are bounded, and not with those that wait in the log.
-    pub fn list(&self, env: &Env<'_>, first: &mut FirstSpans) {
+    pub fn list(&self, env: &Env<'_>, first: &mut FirstRanges) {
         let (now, wanted) = (env.now.wallclock.0, first.from.unwrap_or(0)..i64::MAX);
         let enough = first.max + 1;
         for (offsets, lock) in self.locks.within(wanted.clone()).take(enough) {
             let left = lock.until.max(env.now.time).since(env.now.time).as_millis() as i64;
             first.offer(offsets, lock.deliveries, JobState::Locked { until: now + left });
         }
-        for (lane, priority) in self.lanes.iter().zip(0..) {
-            for ready in [&lane.retries.last, &lane.retries.again, &lane.fresh] {
+        for (level, priority) in self.levels.iter().zip(0..) {
+            for ready in [&level.retries.last, &level.retries.again, &level.fresh] {
                 for (offsets, deliveries) in ready.within(wanted.clone()).take(enough) {
                     first.offer(offsets, deliveries, JobState::Ready);
                 }
             }
-            for (offsets, why) in lane.dying.within(wanted.clone()).take(enough) {
+            for (offsets, why) in level.dying.within(wanted.clone()).take(enough) {
                 let is_rejected = why.cause == Cause::Rejected;
                 first.offer(offsets, why.deliveries, JobState::Dying { is_rejected });
             }
-            for (offsets, deliveries, due) in lane.later() {
+            for (offsets, deliveries, due) in level.later() {
                 let state = if due > now { JobState::Delayed { due } } else { JobState::Ready };
                 first.offer(offsets, deliveries, state);
             }
-            for (record, oldest) in lane.chains.iter().flat_map(|chains| chains.all_parked()) {
+            for (record, oldest) in level.chains.iter().flat_map(|chains| chains.all_parked()) {
                 let state = JobState::BehindKey { first: oldest };
                 first.offer(record.offset..record.offset + 1, record.deliveries, state);
             }
-            for (start, stretch) in &lane.stretches {
-                let state = JobState::Unlisted { priority, floor: Some(stretch.floor) };
-                first.offer(*start..stretch.end, 0, state);
+            for (start, delayed_range) in &level.delayed_ranges {
+                let state = JobState::Unlisted { priority, floor: Some(delayed_range.floor) };
+                first.offer(*start..delayed_range.end, 0, state);
             }
-            first.offer(lane.next..env.end, 0, JobState::Unlisted { priority, floor: None });
+            first.offer(level.next..env.end, 0, JobState::Unlisted { priority, floor: None });
         }
     }
 
@@ -95,25 +95,28 @@ impl Live {
     /// If the queue has priorities or an order by key, since it would then have to read the earlier
     /// records to classify them. Also if it already has too many gaps.
     pub fn finish_sent(&mut self, env: &Env<'_>, all: &[Range<i64>]) -> Result<(), Refusal> {
-        let lane = match &mut self.lanes[..] {
-            [lane] if lane.chains.is_none() => lane,
+        let level = match &mut self.levels[..] {
+            [level] if level.chains.is_none() => level,
             _ => {
                 let why = "Letters with priorities or an order can only be sent all together.";
                 return Err((ErrorCode::INVALID_REQUEST, why));
             }
         };
-        if lane.fresh.count() >= SPANS_MAX {
+        if level.fresh.count() >= RANGES_MAX {
             let why = "Too many letters were sent one by one: reset the bookmark's offsets.";
             return Err((ErrorCode::POLICY_VIOLATION, why));
         }
         let existing = all.iter().map(|offsets| offsets.start..offsets.end.min(env.end));
         for offsets in existing.filter(|offsets| !offsets.is_empty()) {
-            if lane.next < offsets.start {
-                lane.put(lane.next..offsets.start, Some(Span::Open { deliveries: 0, due: 0 }));
+            if level.next < offsets.start {
+                level.put(
+                    level.next..offsets.start,
+                    Some(RangeState::Open { deliveries: 0, due: 0 }),
+                );
             }
-            lane.pass(offsets.end);
-            for (ready, _) in lane.take_ready(offsets) {
-                lane.note(ready, None);
+            level.pass(offsets.end);
+            for (ready, _) in level.take_ready(offsets) {
+                level.note(ready, None);
             }
         }
         Ok(())

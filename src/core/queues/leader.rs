@@ -126,11 +126,11 @@ impl Leader {
         store: &Store,
         id: QueueId,
         number: u64,
-        lanes: u8,
+        levels: u8,
         offset: i64,
     ) -> bool {
-        let record = Record::Begin { id, number, lanes, offset };
-        self.replace(store, id, &Queue::new(number, lanes, offset), |out| record.encode(out))
+        let record = Record::Begin { id, number, levels, offset };
+        self.replace(store, id, &Queue::new(number, levels, offset), |out| record.encode(out))
     }
 
     /// Replaces a queue by one that a mirror has sent. Returns false if the Raft group has no room
@@ -140,8 +140,8 @@ impl Leader {
         // The Raft group's limit on offset ranges and delayed ranges only has to hold without this
         // queue. So the last queue that is imported may exceed it, as a delivery may.
         let fits = |all, old, new| new <= old || all - old < self.bounds.places;
-        fits(all.spans, old.spans, new.spans)
-            && fits(all.stretches, old.stretches, new.stretches)
+        fits(all.ranges, old.ranges, new.ranges)
+            && fits(all.delayed_ranges, old.delayed_ranges, new.delayed_ranges)
             && self.replace(store, id, queue, |out| queue.encode(id, out))
     }
 
@@ -220,7 +220,7 @@ impl Leader {
         if edits.is_empty() {
             return Some(result);
         }
-        if live.lanes.iter().any(|lane| lane.dying.count() > 0) && !self.blocked.contains(&id) {
+        if live.levels.iter().any(|level| level.dying.count() > 0) && !self.blocked.contains(&id) {
             self.dying.insert(id);
         }
         let batch = self.outbox.batch();

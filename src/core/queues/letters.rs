@@ -3,8 +3,8 @@
 
 use std::ops::Range;
 
-use super::lane::Failure;
 use super::live::Live;
+use super::priority_level::Failure;
 use super::ranges::size;
 use super::record::Cause;
 use hutong_protocol::kafka::queue_headers::{LETTER_COPY, LETTER_PREFIX, LETTER_SOURCE};
@@ -49,10 +49,10 @@ struct Letter {
 impl Live {
     /// The offsets to read for the next batch of dead letters.
     pub fn next_dying(&self) -> Option<Range<i64>> {
-        let firsts = self.lanes.iter().filter_map(|lane| lane.dying.first());
+        let firsts = self.levels.iter().filter_map(|level| level.dying.first());
         let start = firsts.map(|(offsets, _)| offsets.start).min()?;
         let near =
-            self.lanes.iter().flat_map(|lane| lane.dying.within(start..start + OFFSETS_AT_ONCE));
+            self.levels.iter().flat_map(|level| level.dying.within(start..start + OFFSETS_AT_ONCE));
         Some(start..near.map(|(offsets, _)| offsets.end).max()?)
     }
 
@@ -73,7 +73,7 @@ impl Live {
         now_ms: i64,
         bytes_max: usize,
     ) -> Option<Vec<u8>> {
-        let dying = self.lanes.iter().flat_map(|lane| lane.dying.within(covered.clone()));
+        let dying = self.levels.iter().flat_map(|level| level.dying.within(covered.clone()));
         let dying = dying.flat_map(|(offsets, why)| offsets.map(move |offset| (offset, why)));
         let mut letters: Vec<_> =
             dying.map(|(offset, why)| Letter::new(origin, offset, why)).collect();
@@ -99,10 +99,10 @@ impl Live {
     }
 
     fn finish_dying(&mut self, offsets: Range<i64>) {
-        for lane in &mut self.lanes {
-            for (offsets, _) in lane.dying.take(offsets.clone()) {
+        for level in &mut self.levels {
+            for (offsets, _) in level.dying.take(offsets.clone()) {
                 self.counts.dead += size(&offsets);
-                lane.note(offsets, None);
+                level.note(offsets, None);
             }
         }
     }

@@ -7,9 +7,9 @@
 use std::ops::Range;
 
 use super::chains::Chains;
-use super::lane::{Bound, PriorityLane, Unlisted};
+use super::priority_level::{Bound, PriorityLevel, Unlisted};
 use super::ranges::{Ranges, size};
-use super::record::{Edit, Span};
+use super::record::{Edit, RangeState};
 use super::store::{Footprint, Queue};
 use hutong_protocol::kafka::share::Acquired;
 use hutong_protocol::limits::QueueBounds;
@@ -73,7 +73,7 @@ pub struct Want {
     /// How many of the records may be retries, as long as there are also new records.
     pub retries: usize,
     /// The priority from which the fetch already has records.
-    pub lane: Option<usize>,
+    pub level: Option<usize>,
     /// Whether the fetch already has records from any queue.
     pub has_records: bool,
     /// Whether the fetch holds records on their last allowed delivery, which no other record may
@@ -100,7 +100,7 @@ pub enum Kind {
     /// To deliver unread records without classifying them, unless one turns out to have a due time.
     New,
     /// To classify unread records by priority, filter, due time and key.
-    Sift,
+    Classify,
     /// To classify the records of a delayed range again, because some of them are due.
     Wake,
     /// To learn the keys of the records that an ordered queue already tracks.
@@ -110,7 +110,7 @@ pub enum Kind {
 impl Kind {
     /// Whether the records go to a consumer.
     pub fn delivers(self) -> bool {
-        !matches!(self, Kind::Sift | Kind::Wake | Kind::Keys)
+        !matches!(self, Kind::Classify | Kind::Wake | Kind::Keys)
     }
 }
 
@@ -120,7 +120,7 @@ pub struct Step {
     /// The catalog version that had last begun or reset the queue when the read was planned. If it
     /// differs after the read, the queue was reset meanwhile.
     pub number: u64,
-    pub lane: usize,
+    pub level: usize,
     pub kind: Kind,
     pub offsets: Range<i64>,
     /// How many records may be acquired.
@@ -137,7 +137,7 @@ pub(super) struct Lock {
     /// connection.
     pub kept_for: Option<u64>,
     pub until: Time,
-    pub lane: u8,
+    pub level: u8,
     pub deliveries: u16,
 }
 
@@ -185,7 +185,7 @@ pub struct Oldest {
 #[derive(Debug)]
 pub struct Live {
     pub(super) number: u64,
-    pub(super) lanes: Vec<PriorityLane>,
+    pub(super) levels: Vec<PriorityLevel>,
     /// Each priority level's first unread offset, as the journal will have it once all changes so
     /// far are applied.
     stored_next: Vec<i64>,
@@ -223,8 +223,12 @@ impl Live {
     pub(crate) fn of(stored: &Queue, held_until: Option<i64>) -> Live {
         Live {
             number: stored.number,
-            lanes: stored.lanes.iter().map(|lane| PriorityLane::of(lane, held_until)).collect(),
-            stored_next: stored.lanes.iter().map(|lane| lane.next).collect(),
+            levels: stored
+                .levels
+                .iter()
+                .map(|level| PriorityLevel::of(level, held_until))
+                .collect(),
+            stored_next: stored.levels.iter().map(|level| level.next).collect(),
             dead_before: stored.dead,
             stored_dead: 0,
             locks: Ranges::default(),
@@ -235,7 +239,7 @@ impl Live {
             lost_in_log: 0,
             oldest: None,
             screened_until: 0,
-            has_met_due_times: stored.lanes.iter().any(|lane| !lane.stretches.is_empty()),
+            has_met_due_times: stored.levels.iter().any(|level| !level.delayed_ranges.is_empty()),
             expired_until: 0,
         }
     }
@@ -243,10 +247,10 @@ impl Live {
     /// The edits since the last call.
     pub(super) fn take_edits(&mut self, rules: &Rules<'_>) -> Vec<(u8, Edit)> {
         let mut edits = Vec::new();
-        for ((lane, stored), index) in self.lanes.iter_mut().zip(&mut self.stored_next).zip(0..) {
-            edits.extend(std::mem::take(&mut lane.edits).into_iter().map(|edit| (index, edit)));
-            if std::mem::replace(stored, lane.next) != lane.next {
-                edits.push((index, Edit::Next(lane.next)));
+        for ((level, stored), index) in self.levels.iter_mut().zip(&mut self.stored_next).zip(0..) {
+            edits.extend(std::mem::take(&mut level.edits).into_iter().map(|edit| (index, edit)));
+            if std::mem::replace(stored, level.next) != level.next {
+                edits.push((index, Edit::Next(level.next)));
             }
         }
         if self.stored_dead != self.counts.dead && rules.stores_dead {
@@ -263,29 +267,29 @@ impl Live {
 
     /// How many priorities the queue has.
     pub fn priorities(&self) -> u8 {
-        self.lanes.len() as u8
+        self.levels.len() as u8
     }
 
     /// Brings the queue up to date with the time, the settings and the log start.
     pub(crate) fn follow(&mut self, env: &Env<'_>) {
-        for (lane, at) in self.lanes.iter_mut().zip(0..) {
-            lane.now = env.now.wallclock.0;
-            lane.retries.follow(env.rules.deliveries_max, lane.now);
+        for (level, at) in self.levels.iter_mut().zip(0..) {
+            level.now = env.now.wallclock.0;
+            level.retries.follow(env.rules.deliveries_max, level.now);
             if !env.rules.is_ordered
-                && let Some(mut chains) = lane.chains.take()
+                && let Some(mut chains) = level.chains.take()
             {
-                lane.free(&chains.unpark(i64::MAX));
-            } else if env.rules.is_ordered && lane.chains.is_none() {
-                let locked = self.locks.iter().filter(|(_, lock)| lock.lane == at);
+                level.free(&chains.unpark(i64::MAX));
+            } else if env.rules.is_ordered && level.chains.is_none() {
+                let locked = self.locks.iter().filter(|(_, lock)| lock.level == at);
                 let mut unread = Ranges::default();
-                for offsets in lane.listed().chain(locked.map(|(offsets, _)| offsets)) {
+                for offsets in level.listed().chain(locked.map(|(offsets, _)| offsets)) {
                     unread.put(offsets, ());
                 }
                 // Records that wait for a dead letter may already be deleted, so their keys can't
                 // be read.
                 unread.remove(0..env.log_start);
                 let long = env.bounds.unfinished / 10;
-                lane.chains = Some(Box::new(Chains::new(unread, env.now.time.0, long)));
+                level.chains = Some(Box::new(Chains::new(unread, env.now.time.0, long)));
             }
         }
         self.cut(env.log_start);
@@ -298,27 +302,28 @@ impl Live {
         }
         self.log_start = start;
         self.counts.lost += size(&(self.first_unseen()..start));
-        self.counts.lost += self.lanes.iter_mut().map(|lane| lane.cut(start)).sum::<u64>();
+        self.counts.lost += self.levels.iter_mut().map(|level| level.cut(start)).sum::<u64>();
         for (offsets, lock) in self.locks.take(0..start) {
             self.counts.lost += size(&offsets);
-            self.lanes[usize::from(lock.lane)].note(offsets, None);
+            self.levels[usize::from(lock.level)].note(offsets, None);
         }
     }
 
     fn first_unseen(&self) -> i64 {
-        self.lanes.iter().map(|lane| lane.next).min().expect("it has a lane")
+        self.levels.iter().map(|level| level.next).min().expect("it has a lane")
     }
 
     pub(super) fn parked(&self) -> u64 {
-        self.lanes.iter().map(PriorityLane::parked).sum()
+        self.levels.iter().map(PriorityLevel::parked).sum()
     }
 
     /// A quick guess of how many records consumers could get now.
     pub fn offer(&self, env: &Env<'_>) -> u64 {
-        let listed: u64 = self.lanes.iter().map(|lane| lane.ready(env.now.wallclock.0)).sum();
-        let is_open =
-            |lane: &PriorityLane| !lane.is_held(env) && lane.unfinished() < env.bounds.unfinished;
-        let has_more = self.lanes.iter().any(is_open);
+        let listed: u64 = self.levels.iter().map(|level| level.ready(env.now.wallclock.0)).sum();
+        let is_open = |level: &PriorityLevel| {
+            !level.is_held(env) && level.unfinished() < env.bounds.unfinished
+        };
+        let has_more = self.levels.iter().any(is_open);
         listed + if has_more { size(&(self.first_unseen()..env.end)) } else { 0 }
     }
 
@@ -327,16 +332,16 @@ impl Live {
     pub(super) fn sorts(&self, rules: &Rules<'_>) -> bool {
         let has_due_times =
             rules.expects_due_times || (rules.has_due_times && self.has_met_due_times);
-        self.lanes.len() > 1 || has_due_times || rules.filter.is_some()
+        self.levels.len() > 1 || has_due_times || rules.filter.is_some()
     }
 
     /// When the next waiting record becomes due, in milliseconds since 1970.
     pub fn next_due(&self, env: &Env<'_>) -> Option<i64> {
-        let times = self.lanes.iter().flat_map(|lane| {
-            let grown = lane.young.map(|young| young.saturating_add(env.rules.delay_ms));
-            let is_crowded = lane.stalled(env) == Some(Bound::Shared);
+        let times = self.levels.iter().flat_map(|level| {
+            let grown = level.young.map(|young| young.saturating_add(env.rules.delay_ms));
+            let is_crowded = level.stalled(env) == Some(Bound::Shared);
             let room = is_crowded.then_some(env.now.wallclock.0 + SHARED_BOUND_MS);
-            [lane.next_span_due(), lane.next_stretch_due(), grown, room]
+            [level.next_range_due(), level.next_delayed_range_due(), grown, room]
         });
         times.flatten().filter(|due| *due > env.now.wallclock.0).min()
     }
@@ -347,13 +352,13 @@ impl Live {
         if records == 0 {
             return None;
         }
-        let sifts = self.sorts(&env.rules) || env.rules.is_ordered;
-        let lanes = self.lanes.iter_mut().enumerate().rev();
-        lanes.filter(|(at, _)| want.lane.is_none_or(|own| own == *at)).find_map(|(at, lane)| {
-            lane.promote(env.now.wallclock.0);
-            let Turn { kind, offsets, records } = next_turn(lane, env, want, sifts, records)?;
-            let is_wide = lane.skipped > records as u64;
-            Some(Step { number: self.number, lane: at, kind, offsets, records, is_wide })
+        let classifies = self.sorts(&env.rules) || env.rules.is_ordered;
+        let levels = self.levels.iter_mut().enumerate().rev();
+        levels.filter(|(at, _)| want.level.is_none_or(|own| own == *at)).find_map(|(at, level)| {
+            level.promote(env.now.wallclock.0);
+            let Turn { kind, offsets, records } = next_turn(level, env, want, classifies, records)?;
+            let is_wide = level.skipped > records as u64;
+            Some(Step { number: self.number, level: at, kind, offsets, records, is_wide })
         })
     }
 
@@ -369,47 +374,47 @@ impl Live {
             Kind::New => false,
             kind => kind == Kind::Keys || chains.unread.count() == 0,
         };
-        step.number == self.number && self.lanes[step.lane].chains.as_deref().is_none_or(fits)
+        step.number == self.number && self.levels[step.level].chains.as_deref().is_none_or(fits)
     }
 
     /// Notes that the batch at an offset is newer than the queue's delay allows, and so can't be
     /// delivered yet.
     pub fn hold(&mut self, step: &Step, offset: i64, timestamp: i64) {
-        let lane = &mut self.lanes[step.lane];
-        if lane.next >= offset {
-            lane.young = Some(timestamp);
+        let level = &mut self.levels[step.level];
+        if level.next >= offset {
+            level.young = Some(timestamp);
         }
     }
 
     /// How many of these offsets the planned read `step` could still deliver.
     pub fn available(&mut self, step: &Step, offsets: Range<i64>) -> usize {
-        let lane = &mut self.lanes[step.lane];
-        (match lane.source(step.kind) {
+        let level = &mut self.levels[step.level];
+        (match level.source(step.kind) {
             Some(ready) => ready.within(offsets).map(|(part, _)| size(&part)).sum(),
-            _ => size(&(offsets.start.max(lane.next)..offsets.end)),
+            _ => size(&(offsets.start.max(level.next)..offsets.end)),
         }) as usize
     }
 
     /// Finishes those of these offsets that `step` could deliver. The caller has found that they
     /// have no record for the share group.
     pub fn skip(&mut self, step: &Step, offsets: Range<i64>) {
-        let lane = &mut self.lanes[step.lane];
+        let level = &mut self.levels[step.level];
         if offsets.is_empty() {
             return;
         }
-        if step.kind == Kind::New && offsets.contains(&lane.next) {
-            lane.skipped += size(&(lane.next..offsets.end));
-            lane.pass(offsets.end);
+        if step.kind == Kind::New && offsets.contains(&level.next) {
+            level.skipped += size(&(level.next..offsets.end));
+            level.pass(offsets.end);
         }
         // Finishing a record may make the next record of its key ready. That one may also lie among
         // these offsets, which have no records any more.
-        while let Some(ready) = lane.source(step.kind)
+        while let Some(ready) = level.source(step.kind)
             && let gone = ready.take(offsets.clone())
             && !gone.is_empty()
         {
             for (offsets, _) in gone {
-                lane.skipped += size(&offsets);
-                lane.note(offsets, None);
+                level.skipped += size(&offsets);
+                level.note(offsets, None);
             }
         }
     }
@@ -429,10 +434,10 @@ impl Live {
         let until = env.now.time.after_ms(env.rules.lock_ms);
         loop {
             let room = step.records.min(want.records).min(self.free_locks(env));
-            let lane = &mut self.lanes[step.lane];
-            let found = match lane.source(step.kind) {
+            let level = &mut self.levels[step.level];
+            let found = match level.source(step.kind) {
                 Some(ready) => ready.within(offsets.clone()).next(),
-                _ => offsets.contains(&lane.next).then_some((lane.next..offsets.end, 0)),
+                _ => offsets.contains(&level.next).then_some((level.next..offsets.end, 0)),
             };
             let Some((found, before)) = found else { return true };
             if room == 0 {
@@ -440,35 +445,35 @@ impl Live {
             }
             let is_alone = step.kind == Kind::Last;
             if is_alone && !want.is_alone {
-                lane.retries.on_last_fetch(lane.now);
-                want.records = want.records.min(lane.retries.portion());
+                level.retries.on_last_fetch(level.now);
+                want.records = want.records.min(level.retries.portion());
             }
             let count = room.min(want.records).min(size(&found) as usize);
             let taken = found.start..found.start + count as i64;
-            match lane.source(step.kind) {
+            match level.source(step.kind) {
                 Some(ready) => ready.remove(taken.clone()),
-                None => lane.pass(taken.end),
+                None => level.pass(taken.end),
             }
             if step.kind == Kind::Again {
-                lane.retries.round.start = taken.end;
+                level.retries.round.start = taken.end;
             }
             let deliveries = before.saturating_add(1).min(i16::MAX as u16);
-            lane.note(taken.clone(), Some(Span::Open { deliveries, due: 0 }));
+            level.note(taken.clone(), Some(RangeState::Open { deliveries, due: 0 }));
             step.records -= count;
             want.records -= count;
             want.retries = want.retries.saturating_sub(if before > 0 { count } else { 0 });
-            want.lane = Some(step.lane);
+            want.level = Some(step.level);
             want.has_records = true;
             want.is_alone = is_alone;
-            lane.has_given_last = is_alone;
-            lane.skipped = 0;
+            level.has_given_last = is_alone;
+            level.skipped = 0;
             if !is_alone {
                 // Retries and new records take turns at being first in a fetch. The next turn is
                 // noted now, because the limits on bytes or locks may end the fetch before it has
                 // all the records that it wants.
-                lane.is_new_first = before > 0;
+                level.is_new_first = before > 0;
             }
-            let lock = Lock { owner, kept_for: None, until, lane: step.lane as u8, deliveries };
+            let lock = Lock { owner, kept_for: None, until, level: step.level as u8, deliveries };
             self.locks.put(taken.clone(), lock);
             self.next_expiry = self.next_expiry.min(until);
             self.counts.delivered += count as u64;
@@ -488,35 +493,37 @@ struct Turn {
 /// Chooses a priority level's next read among retries, final attempts and new records. At most
 /// `records` may be acquired from it.
 fn next_turn(
-    lane: &mut PriorityLane,
+    level: &mut PriorityLevel,
     env: &Env<'_>,
     want: &Want,
-    sifts: bool,
+    classifies: bool,
     records: usize,
 ) -> Option<Turn> {
     const ALL: Range<i64> = 0..i64::MAX;
-    if let Some(chains) = &lane.chains
+    if let Some(chains) = &level.chains
         && let Some(offsets) = chains.unread.near(ALL, u64::MAX)
     {
         return Some(Turn { kind: Kind::Keys, offsets, records: 0 });
     }
-    let skipped = if lane.skipped > records as u64 { lane.skipped } else { 0 };
+    let skipped = if level.skipped > records as u64 { level.skipped } else { 0 };
     let reach = |records: usize| records as u64 + skipped;
     let mut last = None;
     if want.is_alone || !want.has_records {
-        let records = records.min(lane.retries.portion());
-        let offsets = lane.retries.last.near(ALL, reach(records));
+        let records = records.min(level.retries.portion());
+        let offsets = level.retries.last.near(ALL, reach(records));
         last = offsets.map(|offsets| Turn { kind: Kind::Last, offsets, records });
     }
-    if want.is_alone || (last.is_some() && !lane.has_given_last) {
+    if want.is_alone || (last.is_some() && !level.has_given_last) {
         return last;
     }
-    let fresh = lane.fresh.near(ALL, reach(records));
+    let fresh = level.fresh.near(ALL, reach(records));
     let fresh = fresh.map(|offsets| Turn { kind: Kind::Fresh, offsets, records });
     let new = fresh.or_else(|| {
-        Some(match lane.next_unlisted(env).ok()?? {
-            Unlisted::Stretch(offsets) => Turn { kind: Kind::Wake, offsets, records: 0 },
-            Unlisted::Unseen(offsets) if sifts => Turn { kind: Kind::Sift, offsets, records: 0 },
+        Some(match level.next_unlisted(env).ok()?? {
+            Unlisted::DelayedRange(offsets) => Turn { kind: Kind::Wake, offsets, records: 0 },
+            Unlisted::Unseen(offsets) if classifies => {
+                Turn { kind: Kind::Classify, offsets, records: 0 }
+            }
             Unlisted::Unseen(offsets) => {
                 let count = size(&offsets).min(reach(records)) as i64;
                 Turn { kind: Kind::New, offsets: offsets.start..offsets.start + count, records }
@@ -525,9 +532,9 @@ fn next_turn(
     });
     let retries = match new {
         None => records,
-        Some(_) if want.retries == 0 || (lane.is_new_first && want.lane.is_none()) => return new,
+        Some(_) if want.retries == 0 || (level.is_new_first && want.level.is_none()) => return new,
         Some(_) => want.retries.min(records),
     };
-    let again = lane.retries.next(reach(retries), lane.now);
+    let again = level.retries.next(reach(retries), level.now);
     again.map(|offsets| Turn { kind: Kind::Again, offsets, records: retries }).or(new).or(last)
 }

@@ -3,51 +3,51 @@
 //! doesn't keep the journal from being trimmed.
 //!
 //! A queue has one *priority level* for each priority. Every record before a level's `next` offset
-//! is finished, unless it is in one of two kinds of ranges. An *offset range* (`Span`) *lists*
-//! records that wait for a delivery or a dead letter, or that a consumer holds. A *delayed range*
-//! (`Stretch`) only sums up delayed records, which are read again when the earliest is due. A
-//! record is *dying* while it waits for its dead letter.
+//! is finished, unless it is in one of two kinds of ranges. An *offset range* (`RangeState`)
+//! *lists* records that wait for a delivery or a dead letter, or that a consumer holds. A *delayed
+//! range* (`DelayedRange`) only sums up delayed records, which are read again when the earliest is
+//! due. A record is *dying* while it waits for its dead letter.
 //!
 //! - `ranges`: ranges of offsets, each with a value
 //! - `record`, `store`: the records in the journal, and their result on every replica
 //! - `leader`: the queues that a Raft group's leader works on, and its decisions
-//! - `live`, `lane`: one such queue with its locks, and the records that it delivers next
+//! - `live`, `priority_level`: one such queue with its locks, and the records that it delivers next
 //! - `retries`, `chains`: the order of delivery among failed records, and among those of one key
-//! - `census`, `jobs`: count records for operators, and list them
+//! - `count`, `jobs`: count records for operators, and list them
 //! - `acknowledge`: the ends of deliveries
-//! - `sift`: classifies records by priority, filter and due time
+//! - `classify`: classifies records by priority, filter and due time
 //! - `letters`: dead letters
-//! - `image`: a queue's state snapshot, which a mirror copies to another cluster
+//! - `snapshot`: a queue's state snapshot, which a mirror copies to another cluster
 //! - `members`: the members of share groups, and their partitions
 //! - `message`: the request for a queue's state, from a coordinator to a partition's leader
 
 mod acknowledge;
-mod census;
 mod chains;
-mod image;
+mod classify;
+mod count;
 mod jobs;
-mod lane;
 mod leader;
 mod letters;
 mod live;
 pub mod members;
 pub mod message;
+mod priority_level;
 mod ranges;
 mod record;
 mod retries;
-mod sift;
+mod snapshot;
 mod store;
 
 #[cfg(test)]
 mod tests;
 
 pub use acknowledge::{Acknowledgement, AcknowledgementBatch, Refusal, acknowledgements};
-pub use census::Count;
 pub use chains::Backlog;
-pub use jobs::FirstSpans;
-pub use lane::Bound;
+pub use count::Count;
+pub use jobs::FirstRanges;
 pub use leader::Leader;
 pub use letters::{Letters, Origin};
 pub use live::{Counts, Env, Kind, Live, Oldest, Owner, Rules, Step, Want};
+pub use priority_level::Bound;
 pub use record::{Copied, Edit, QueueId, Record};
 pub use store::{Footprint, Queue, Store};

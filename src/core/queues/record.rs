@@ -29,7 +29,7 @@ pub const GIVEN_BACK: i64 = 1;
 
 /// The state that all records of one offset range share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Span {
+pub enum RangeState {
     /// The records may be delivered from the time `due` on, in milliseconds since 1970. Locks
     /// aren't stored.
     Open { deliveries: u16, due: i64 },
@@ -40,7 +40,7 @@ pub enum Span {
 /// A delayed range: a summary of the delayed records from some offset up to `end`. The records in
 /// that range that are due after `floor` still wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stretch {
+pub struct DelayedRange {
     pub end: i64,
     /// Records due by this time were already taken out of the delayed range. The time never falls,
     /// even if the clock does.
@@ -59,9 +59,9 @@ pub enum Edit {
     /// Sets the first offset that was never read.
     Next(i64),
     /// Sets the state of these offsets. `None` marks them as finished.
-    Span(Range<i64>, Option<Span>),
+    Range(Range<i64>, Option<RangeState>),
     /// The delayed range that begins at this offset is replaced or removed.
-    Stretch(i64, Option<Stretch>),
+    DelayedRange(i64, Option<DelayedRange>),
     /// Sets how many records, of all priorities, were rejected or delivered too often since the
     /// queue began.
     Dead(u64),
@@ -84,7 +84,7 @@ pub struct Copied {
 pub enum Record {
     /// The queue begins at an offset, and forgets all its records. `number` is the catalog version
     /// of the subscription, or of the altered start offset, that has caused this.
-    Begin { id: QueueId, number: u64, lanes: u8, offset: i64 },
+    Begin { id: QueueId, number: u64, levels: u8, offset: i64 },
     /// The queue is deleted.
     Drop(QueueId),
     /// Edits that belong together, each with its priority level.
@@ -108,11 +108,11 @@ impl Record {
     /// Appends the record's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Record::Begin { id, number, lanes, offset } => {
+            Record::Begin { id, number, levels, offset } => {
                 out.push(1);
                 id.encode(out);
                 out.extend(number.to_le_bytes());
-                out.push(*lanes);
+                out.push(*levels);
                 out.extend(offset.to_le_bytes());
             }
             Record::Drop(id) => {
@@ -139,8 +139,8 @@ impl Record {
             let (tag, id) = (reader.u8()?, QueueId::decode(reader)?);
             match tag {
                 1 => {
-                    let (number, lanes) = (reader.u64()?, reader.u8()?);
-                    Ok(Record::Begin { id, number, lanes, offset: offset(reader)? })
+                    let (number, levels) = (reader.u64()?, reader.u8()?);
+                    Ok(Record::Begin { id, number, levels, offset: offset(reader)? })
                 }
                 2 => Ok(Record::Drop(id)),
                 3 => Ok(Record::Change(id, read_edits(reader)?)),
@@ -155,8 +155,8 @@ impl Record {
 }
 
 pub(super) fn put_edits(out: &mut Vec<u8>, edits: &[(u8, Edit)]) {
-    put_list(out, edits, |out, (lane, edit)| {
-        out.push(*lane);
+    put_list(out, edits, |out, (level, edit)| {
+        out.push(*level);
         edit.encode(out);
     });
 }
@@ -172,19 +172,23 @@ impl Edit {
                 out.push(1);
                 out.extend(next.to_le_bytes());
             }
-            Edit::Span(offsets, span) => {
+            Edit::Range(offsets, state) => {
                 out.push(2);
                 out.extend(offsets.start.to_le_bytes());
                 out.extend(offsets.end.to_le_bytes());
-                put_option(out, *span, |out, span| span.encode(out));
+                put_option(out, *state, |out, state| state.encode(out));
             }
-            Edit::Stretch(start, stretch) => {
+            Edit::DelayedRange(start, delayed_range) => {
                 out.push(3);
                 out.extend(start.to_le_bytes());
-                put_option(out, *stretch, |out, Stretch { end, floor, wake, count, bytes }| {
-                    out.extend([end, floor, wake].map(i64::to_le_bytes).as_flattened());
-                    out.extend([count, bytes].map(u32::to_le_bytes).as_flattened());
-                });
+                put_option(
+                    out,
+                    *delayed_range,
+                    |out, DelayedRange { end, floor, wake, count, bytes }| {
+                        out.extend([end, floor, wake].map(i64::to_le_bytes).as_flattened());
+                        out.extend([count, bytes].map(u32::to_le_bytes).as_flattened());
+                    },
+                );
             }
             Edit::Dead(count) => {
                 out.push(4);
@@ -194,42 +198,42 @@ impl Edit {
     }
 
     fn decode(reader: &mut Reader<'_>) -> Result<Edit, DecodeError> {
-        let stretch = |reader: &mut Reader<'_>| {
+        let delayed_range = |reader: &mut Reader<'_>| {
             let (end, floor, wake) = (offset(reader)?, reader.i64()?, reader.i64()?);
-            Ok(Stretch { end, floor, wake, count: reader.u32()?, bytes: reader.u32()? })
+            Ok(DelayedRange { end, floor, wake, count: reader.u32()?, bytes: reader.u32()? })
         };
         Ok(match reader.u8()? {
             1 => Edit::Next(offset(reader)?),
-            2 => Edit::Span(offset(reader)?..offset(reader)?, reader.option(Span::decode)?),
-            3 => Edit::Stretch(offset(reader)?, reader.option(stretch)?),
+            2 => Edit::Range(offset(reader)?..offset(reader)?, reader.option(RangeState::decode)?),
+            3 => Edit::DelayedRange(offset(reader)?, reader.option(delayed_range)?),
             4 => Edit::Dead(reader.u64()?),
             tag => return Err(DecodeError::UnknownTag { what: "edit of a queue", tag }),
         })
     }
 }
 
-impl Span {
+impl RangeState {
     fn encode(self, out: &mut Vec<u8>) {
-        let (Span::Open { deliveries, .. } | Span::Dying { deliveries, .. }) = self;
+        let (RangeState::Open { deliveries, .. } | RangeState::Dying { deliveries, .. }) = self;
         out.extend(deliveries.to_le_bytes());
         match self {
-            Span::Open { due: 0, .. } => out.push(0),
-            Span::Open { due, .. } => {
+            RangeState::Open { due: 0, .. } => out.push(0),
+            RangeState::Open { due, .. } => {
                 out.push(1);
                 out.extend(due.to_le_bytes());
             }
-            Span::Dying { cause: Cause::Rejected, .. } => out.push(2),
-            Span::Dying { cause: Cause::DeliveredTooOften, .. } => out.push(3),
+            RangeState::Dying { cause: Cause::Rejected, .. } => out.push(2),
+            RangeState::Dying { cause: Cause::DeliveredTooOften, .. } => out.push(3),
         }
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<Span, DecodeError> {
+    fn decode(reader: &mut Reader<'_>) -> Result<RangeState, DecodeError> {
         let deliveries = reader.u16()?;
         Ok(match reader.u8()? {
-            0 => Span::Open { deliveries, due: 0 },
-            1 => Span::Open { deliveries, due: reader.i64()? },
-            2 => Span::Dying { deliveries, cause: Cause::Rejected },
-            3 => Span::Dying { deliveries, cause: Cause::DeliveredTooOften },
+            0 => RangeState::Open { deliveries, due: 0 },
+            1 => RangeState::Open { deliveries, due: reader.i64()? },
+            2 => RangeState::Dying { deliveries, cause: Cause::Rejected },
+            3 => RangeState::Dying { deliveries, cause: Cause::DeliveredTooOften },
             tag => return Err(DecodeError::UnknownTag { what: "state of a span", tag }),
         })
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::ranges::Ranges;
-use super::record::{Copied, Edit, QueueId, Record, Span, Stretch};
+use super::record::{Copied, DelayedRange, Edit, QueueId, RangeState, Record};
 use hutong_protocol::model::codec::DecodeError;
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -14,7 +14,7 @@ pub struct Queue {
     /// See [`Record::Begin`].
     pub number: u64,
     /// The state of each priority, from the lowest up. There is at least one.
-    pub(super) lanes: Vec<StoredLane>,
+    pub(super) levels: Vec<StoredLevel>,
     /// Set if a mirror has given the queue its state. It outlasts a reset of the queue.
     pub copied: Option<Copied>,
     /// How many records were rejected or delivered too often. It is only stored from feature level
@@ -23,18 +23,18 @@ pub struct Queue {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct StoredLane {
+pub(super) struct StoredLevel {
     pub next: i64,
-    pub spans: Ranges<Span>,
-    pub stretches: BTreeMap<i64, Stretch>,
+    pub ranges: Ranges<RangeState>,
+    pub delayed_ranges: BTreeMap<i64, DelayedRange>,
 }
 
 /// The number of offset ranges and delayed ranges that queues keep, which decides how much memory
 /// they take.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
-    pub spans: usize,
-    pub stretches: usize,
+    pub ranges: usize,
+    pub delayed_ranges: usize,
 }
 
 /// All queues of a Raft group.
@@ -46,48 +46,54 @@ pub struct Store {
 }
 
 impl Queue {
-    pub(super) fn new(number: u64, lanes: u8, next: i64) -> Queue {
-        let lane = StoredLane { next, ..StoredLane::default() };
-        Queue { number, lanes: vec![lane; lanes.max(1).into()], copied: None, dead: 0 }
+    pub(super) fn new(number: u64, levels: u8, next: i64) -> Queue {
+        let level = StoredLevel { next, ..StoredLevel::default() };
+        Queue { number, levels: vec![level; levels.max(1).into()], copied: None, dead: 0 }
     }
 
     /// The offset before which all records are finished.
     pub fn start(&self) -> i64 {
-        let starts = self.lanes.iter().flat_map(|lane| {
-            let stretch = lane.stretches.keys().next().copied();
-            [Some(lane.next), lane.spans.first().map(|(span, _)| span.start), stretch]
+        let starts = self.levels.iter().flat_map(|level| {
+            let delayed_range = level.delayed_ranges.keys().next().copied();
+            [Some(level.next), level.ranges.first().map(|(range, _)| range.start), delayed_range]
         });
         starts.flatten().min().expect("it has a lane")
     }
 
     /// How many records before `end` aren't finished. Each unread offset is taken to have a record.
     pub fn lag(&self, end: i64) -> i64 {
-        let unseen = self.lanes.iter().map(|lane| end - lane.next).fold(0, i64::max);
+        let unseen = self.levels.iter().map(|level| end - level.next).fold(0, i64::max);
         (unseen + self.listed()).min(end - self.start()).max(0)
     }
 
     /// How many unfinished records the queue has in offset ranges and delayed ranges.
     pub(super) fn listed(&self) -> i64 {
-        let listed = self.lanes.iter().map(|lane| {
-            let delayed: u64 =
-                lane.stretches.values().map(|stretch| u64::from(stretch.count)).sum();
-            (lane.spans.offsets() + delayed) as i64
+        let listed = self.levels.iter().map(|level| {
+            let delayed: u64 = level
+                .delayed_ranges
+                .values()
+                .map(|delayed_range| u64::from(delayed_range.count))
+                .sum();
+            (level.ranges.offsets() + delayed) as i64
         });
         listed.sum()
     }
 
     pub(super) fn has_dying(&self) -> bool {
-        let mut spans = self.lanes.iter().flat_map(|lane| lane.spans.iter());
-        spans.any(|(_, span)| matches!(span, Span::Dying { .. }))
+        let mut ranges = self.levels.iter().flat_map(|level| level.ranges.iter());
+        ranges.any(|(_, state)| matches!(state, RangeState::Dying { .. }))
     }
 
     /// The edits that lead from an empty queue to the unfinished records of this one.
     pub(super) fn edits(&self) -> Vec<(u8, Edit)> {
-        let edits = self.lanes.iter().zip(0..).flat_map(|(lane, index)| {
-            let spans = lane.spans.iter().map(|(offsets, span)| Edit::Span(offsets, Some(span)));
-            let stretches =
-                lane.stretches.iter().map(|(at, stretch)| Edit::Stretch(*at, Some(*stretch)));
-            let all = spans.chain(stretches).chain([Edit::Next(lane.next)]);
+        let edits = self.levels.iter().zip(0..).flat_map(|(level, index)| {
+            let ranges =
+                level.ranges.iter().map(|(offsets, state)| Edit::Range(offsets, Some(state)));
+            let delayed_ranges = level
+                .delayed_ranges
+                .iter()
+                .map(|(at, delayed_range)| Edit::DelayedRange(*at, Some(*delayed_range)));
+            let all = ranges.chain(delayed_ranges).chain([Edit::Next(level.next)]);
             all.map(move |edit| (index, edit))
         });
         edits.collect()
@@ -95,8 +101,8 @@ impl Queue {
 
     /// Appends the journal records that would rebuild this queue's state.
     pub(super) fn encode(&self, id: QueueId, out: &mut Vec<u8>) {
-        let (number, lanes) = (self.number, self.lanes.len() as u8);
-        Record::Begin { id, number, lanes, offset: 0 }.encode(out);
+        let (number, levels) = (self.number, self.levels.len() as u8);
+        Record::Begin { id, number, levels, offset: 0 }.encode(out);
         let mut edits = self.edits();
         edits.extend((self.dead > 0).then_some((0, Edit::Dead(self.dead))));
         Record::Change(id, edits).encode(out);
@@ -107,27 +113,30 @@ impl Queue {
 
     pub(super) fn places(&self) -> Footprint {
         Footprint {
-            spans: self.lanes.iter().map(|lane| lane.spans.count()).sum(),
-            stretches: self.lanes.iter().map(|lane| lane.stretches.len()).sum(),
+            ranges: self.levels.iter().map(|level| level.ranges.count()).sum(),
+            delayed_ranges: self.levels.iter().map(|level| level.delayed_ranges.len()).sum(),
         }
     }
 
-    pub(super) fn edit(&mut self, (lane, edit): (u8, Edit)) -> Result<(), DecodeError> {
-        let unknown = || DecodeError::Inconsistent(format!("a queue has no lane {lane}"));
-        let lane = self.lanes.get_mut(usize::from(lane)).ok_or_else(unknown)?;
+    pub(super) fn edit(&mut self, (level, edit): (u8, Edit)) -> Result<(), DecodeError> {
+        let unknown = || DecodeError::Inconsistent(format!("a queue has no lane {level}"));
+        let level = self.levels.get_mut(usize::from(level)).ok_or_else(unknown)?;
         match edit {
-            Edit::Next(next) => lane.next = next,
-            Edit::Span(offsets, span) => {
+            Edit::Next(next) => level.next = next,
+            Edit::Range(offsets, state) => {
                 if let Some(copied) = &mut self.copied {
-                    copied.has_run |= matches!(span, Some(Span::Open { deliveries: 1.., .. }));
+                    copied.has_run |=
+                        matches!(state, Some(RangeState::Open { deliveries: 1.., .. }));
                 }
-                lane.spans.remove(offsets.clone());
-                if let Some(span) = span {
-                    lane.spans.put(offsets, span);
+                level.ranges.remove(offsets.clone());
+                if let Some(state) = state {
+                    level.ranges.put(offsets, state);
                 }
             }
-            Edit::Stretch(start, Some(stretch)) => drop(lane.stretches.insert(start, stretch)),
-            Edit::Stretch(start, None) => drop(lane.stretches.remove(&start)),
+            Edit::DelayedRange(start, Some(delayed_range)) => {
+                drop(level.delayed_ranges.insert(start, delayed_range))
+            }
+            Edit::DelayedRange(start, None) => drop(level.delayed_ranges.remove(&start)),
             Edit::Dead(count) => self.dead = count,
         }
         Ok(())
@@ -198,9 +207,9 @@ impl Store {
         let mut applied = Ok(());
         let unknown = || DecodeError::Inconsistent("a queue has never begun".into());
         match record {
-            Record::Begin { number, lanes, offset, .. } => {
+            Record::Begin { number, levels, offset, .. } => {
                 let copied = self.get(id).and_then(|old| old.copied);
-                self.queues.insert(id, Queue { copied, ..Queue::new(number, lanes, offset) });
+                self.queues.insert(id, Queue { copied, ..Queue::new(number, levels, offset) });
             }
             Record::Copied(_, copied) => {
                 self.queues.get_mut(&id).ok_or_else(unknown)?.copied = Some(copied);
@@ -212,8 +221,9 @@ impl Store {
             }
         }
         let after = self.places_of(id);
-        self.places.spans = self.places.spans + after.spans - before.spans;
-        self.places.stretches = self.places.stretches + after.stretches - before.stretches;
+        self.places.ranges = self.places.ranges + after.ranges - before.ranges;
+        self.places.delayed_ranges =
+            self.places.delayed_ranges + after.delayed_ranges - before.delayed_ranges;
         applied
     }
 

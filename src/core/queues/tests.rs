@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::members::{CoordinatorStart, Members};
 use super::ranges::Ranges;
-use super::record::Span;
+use super::record::RangeState;
 use super::*;
 use crate::replicated::Store as _;
 use hutong_protocol::kafka::queue_headers::{DELIVER_AT, PRIORITY};
@@ -91,10 +91,10 @@ struct World {
 }
 
 impl World {
-    fn new(lanes: u8, is_ordered: bool) -> World {
+    fn new(levels: u8, is_ordered: bool) -> World {
         let (store, now) = (Store::default(), Now { time: Time(0), wallclock: Wallclock(1 << 40) });
         let mut leader = Leader::recover(&store, Members::new(CoordinatorStart::default()), BOUNDS);
-        assert!(leader.begin(&store, ID, 1, lanes, 0));
+        assert!(leader.begin(&store, ID, 1, levels, 0));
         let (batches, model) = Default::default();
         World { now, latest: 0, log_start: 0, is_ordered, batches, model, store, leader }
     }
@@ -157,8 +157,8 @@ impl World {
                     .take(batches_max);
                 let covered = step.offsets.start..read.clone().last().unwrap().1.last_offset() + 1;
                 match step.kind {
-                    Kind::Sift | Kind::Wake | Kind::Keys => {
-                        _ = live.sift(
+                    Kind::Classify | Kind::Wake | Kind::Keys => {
+                        _ = live.classify(
                             env,
                             &step,
                             covered,
@@ -266,10 +266,11 @@ impl World {
     /// delivered one.
     fn check_store(&mut self) {
         self.with(|_, _, _| ());
-        let spans = self.store.get(ID).unwrap().lanes.iter().flat_map(|lane| lane.spans.iter());
+        let ranges =
+            self.store.get(ID).unwrap().levels.iter().flat_map(|level| level.ranges.iter());
         let mut listed = BTreeMap::new();
-        for (offsets, span) in spans {
-            let Span::Open { deliveries, .. } = span else { panic!("there are no letters") };
+        for (offsets, state) in ranges {
+            let RangeState::Open { deliveries, .. } = state else { panic!("there are no letters") };
             offsets.for_each(|offset| assert!(listed.insert(offset, deliveries).is_none()));
         }
         assert!(listed.keys().all(|offset| self.model.contains_key(offset)));
@@ -302,11 +303,11 @@ proptest! {
 
     #[test]
     fn trap_each_offset_has_one_state_and_none_is_forgotten_or_early(
-        lanes in 1..4_u8,
+        levels in 1..4_u8,
         is_ordered in any::<bool>(),
         actions in prop::collection::vec(action(), 1..150),
     ) {
-        let mut world = World::new(lanes, is_ordered);
+        let mut world = World::new(levels, is_ordered);
         for action in &actions {
             world.act(action);
             world.check_store();
@@ -326,10 +327,10 @@ proptest! {
 
 #[test]
 fn records_keep_their_bytes_and_damaged_ones_are_refused() {
-    let open = Span::Open { deliveries: 2, due: 5 };
+    let open = RangeState::Open { deliveries: 2, due: 5 };
     let mut bytes = Vec::new();
-    Record::Begin { id: ID, number: 3, lanes: 1, offset: 4 }.encode(&mut bytes);
-    Record::Change(ID, vec![(0, Edit::Span(4..6, Some(open))), (0, Edit::Next(6))])
+    Record::Begin { id: ID, number: 3, levels: 1, offset: 4 }.encode(&mut bytes);
+    Record::Change(ID, vec![(0, Edit::Range(4..6, Some(open))), (0, Edit::Next(6))])
         .encode(&mut bytes);
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let expected = "01 01000000 0100000000000000 0300000000000000 01 0400000000000000 \

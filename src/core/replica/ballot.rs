@@ -24,16 +24,16 @@ const LEADERLESS_TICKS: usize = 10 * ELECTION_TICKS;
 /// The last entry of the snapshot for which a member has discarded its journal. The discarded
 /// journal had no later entry that anyone may rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct GivenUp {
+pub(crate) struct Discarded {
     pub index: LogIndex,
     /// The entry's term. `None` after a restart, if the snapshot's in-progress file doesn't record
     /// it.
     pub term: Option<Term>,
 }
 
-impl GivenUp {
-    pub(crate) fn until(entry: &Chain) -> GivenUp {
-        GivenUp { index: entry.index, term: Some(entry.term) }
+impl Discarded {
+    pub(crate) fn until(entry: &Chain) -> Discarded {
+        Discarded { index: entry.index, term: Some(entry.term) }
     }
 }
 
@@ -71,12 +71,12 @@ impl Ballot {
     }
 
     /// The answer to a candidate, and the vote that must be on disk before it is sent. `known` is
-    /// the member's term, and `given_up` the snapshot's last entry.
+    /// the member's term, and `discarded` the snapshot's last entry.
     pub(crate) fn answer(
         &self,
         request: &Incoming,
         known: Term,
-        given_up: GivenUp,
+        discarded: Discarded,
     ) -> Option<(Outgoing, Option<Vote>)> {
         let Message { msg_type, from, term, commit, .. } = request.message;
         let (msg_type, binds) = match msg_type {
@@ -91,13 +91,13 @@ impl Ballot {
         }
         let (to, mut message) =
             (node_of(from)?, Message { msg_type, to: from, term, ..Message::default() });
-        if commit < given_up.index.0 {
+        if commit < discarded.index.0 {
             // The candidate doesn't know that the last entry of this replica's snapshot is
             // committed, so the vote is refused. The refusal names that entry, which the candidate
             // commits if its log has it. Raft only reads a refusal of its own term, which for a
             // pre-vote is one below the term in the request.
-            message.commit = given_up.index.0;
-            message.commit_term = given_up.term?.0;
+            message.commit = discarded.index.0;
+            message.commit_term = discarded.term?.0;
             message.reject = true;
             message.term = term - u64::from(!binds);
         }
@@ -127,8 +127,8 @@ mod tests {
     fn only_a_candidate_that_has_the_snapshot_gets_the_vote_of_a_new_term() {
         let mut ballot = Ballot::default();
         let ask = |ballot: &Ballot, kind, term, commit, known| {
-            let given_up = GivenUp { index: LogIndex(20), term: None };
-            let answer = ballot.answer(&message(kind, term, commit), Term(known), given_up);
+            let discarded = Discarded { index: LogIndex(20), term: None };
+            let answer = ballot.answer(&message(kind, term, commit), Term(known), discarded);
             answer.map(|(sent, vote)| (sent.message.term, sent.message.reject, vote))
         };
         (0..LEADERLESS_TICKS).for_each(|_| ballot.tick());
@@ -149,11 +149,12 @@ mod tests {
     #[test]
     fn a_candidate_that_may_lack_the_snapshot_is_refused_and_told_its_last_entry() {
         let ballot = Ballot { leader: None, leaderless_ticks: LEADERLESS_TICKS };
-        let given_up = GivenUp { index: LogIndex(20), term: Some(Term(4)) };
+        let discarded = Discarded { index: LogIndex(20), term: Some(Term(4)) };
         for (kind, asked, told) in
             [(MsgRequestVote, 8, 8), (MsgRequestPreVote, 8, 7), (MsgRequestPreVote, 1, 5)]
         {
-            let (sent, vote) = ballot.answer(&message(kind, asked, 19), Term(5), given_up).unwrap();
+            let (sent, vote) =
+                ballot.answer(&message(kind, asked, 19), Term(5), discarded).unwrap();
             let Message { reject, term, commit, commit_term, .. } = sent.message;
             assert_eq!((reject, term, commit, commit_term, vote), (true, told, 20, 4, None));
         }

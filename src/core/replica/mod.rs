@@ -23,7 +23,7 @@
 //! - `guard`: checks the messages of other members before raft-rs sees them
 //! - `message`, `wire`: Raft's messages for other members, and their bytes
 //! - `members`: which nodes belong to the group, and how that changes
-//! - `lead_checks`: read index checks, by which a leader confirms that it hasn't been replaced
+//! - `read_index`: read index checks, by which a leader confirms that it hasn't been replaced
 //! - `received`: up to where a majority has the log in memory
 //! - `vote`: the file with Raft's term and vote. It has two slots, which are written in turn
 //! - `ballot`: the vote of a member that is installing a snapshot
@@ -34,8 +34,8 @@ use std::collections::{BTreeMap, VecDeque};
 use raft::eraftpb::{Entry as RaftEntry, HardState, Message, MessageType};
 use raft::{Config, RawNode, StateRole};
 
-use crate::replica::lead_checks::LeadChecks;
 use crate::replica::log_store::LogStore;
+use crate::replica::read_index::ReadIndexChecks;
 use crate::replica::status::Leaderships;
 use hutong_protocol::limits::{RAFT_MESSAGE_BYTES_MAX, RAFT_MESSAGES_IN_FLIGHT_MAX};
 use hutong_protocol::model::ids::NodeId;
@@ -43,10 +43,10 @@ use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
 pub(crate) mod ballot;
 mod guard;
-pub(crate) mod lead_checks;
 pub mod log_store;
 pub mod members;
 pub mod message;
+pub(crate) mod read_index;
 pub mod received;
 pub mod status;
 pub mod vote;
@@ -148,7 +148,7 @@ pub struct Replica {
     /// The last entry that each other member has in memory, as it has reported in this term.
     received: BTreeMap<u64, u64>,
     leaderships: Leaderships,
-    lead_checks: LeadChecks,
+    read_index_checks: ReadIndexChecks,
 }
 
 /// A term and a log index in Raft's own numbers. They are ordered by term first, as Raft compares
@@ -229,7 +229,7 @@ impl Replica {
             doubted: TermAndIndex::default(),
             received: BTreeMap::new(),
             leaderships: Leaderships::default(),
-            lead_checks: LeadChecks::default(),
+            read_index_checks: ReadIndexChecks::default(),
         };
         replica.after_call();
         replica
@@ -357,7 +357,7 @@ impl Replica {
             self.take_entry(entry, &mut persisting);
         }
         if let Some(state) = ready.read_states().last() {
-            self.lead_checks.on_passed(state);
+            self.read_index_checks.on_passed(state);
         }
         self.outbox.extend(ready.take_messages());
         for message in ready.take_persisted_messages() {

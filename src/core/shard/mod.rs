@@ -34,16 +34,16 @@ use crate::shard::counters::ShardMetrics;
 use crate::shard::log::append::Workspace;
 use crate::shard::log::clocks::Clocks;
 use crate::shard::log::entry::LogEvent;
-use crate::shard::log::evidence::Gate;
-use crate::shard::log::retention::Upkeep;
+use crate::shard::log::read_barrier::ReadBarrier;
+use crate::shard::log::retention::Maintenance;
 use crate::shard::moving::Moves;
 use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
 use crate::shard::start::open;
-use crate::shard::turn::access::AccessUpkeep;
-use crate::shard::turn::cache::CacheUpkeep;
-use crate::shard::turn::layout::Holdings;
+use crate::shard::turn::access::AccessMaintenance;
+use crate::shard::turn::cache::CacheMaintenance;
+use crate::shard::turn::layout::HostedGroups;
 use crate::shard::turn::leaders::Leadership;
 use crate::shard::turn::level::{LevelChanges, level_on_disk};
 use crate::shard::turn::nodes::{RAFT_TICK, groups_of_shard};
@@ -79,7 +79,7 @@ pub struct Shard {
     connections: Connections,
     sessions: Sessions,
     quotas: Quotas,
-    access: AccessUpkeep,
+    access: AccessMaintenance,
     produce: ProduceState,
     fetches: Fetches,
     repairs: Repairs,
@@ -94,10 +94,10 @@ pub struct Shard {
     schemas: turn::schemas::SchemaRequests,
     /// The size of this node's disk, when it was last measured.
     disk_space: Option<input::DiskSpace>,
-    upkeep: Upkeep,
+    maintenance: Maintenance,
     early_purges: turn::trash::EarlyPurges,
-    cache: CacheUpkeep,
-    gate: Gate,
+    cache: CacheMaintenance,
+    read_barrier: ReadBarrier,
     clocks: Clocks,
     /// Only shard 0 uses `confirmations`, `catalog_lag`, `links`, `reports`, `growth` and
     /// `balancer`.
@@ -111,8 +111,8 @@ pub struct Shard {
     next_report: Time,
     traffic: PartitionTraffic,
     /// When this node next sends gossip to the other nodes.
-    next_news: Time,
-    steps: turn::steps::Steps,
+    next_gossip: Time,
+    time_slices: turn::time_slices::TimeSlices,
     random: Random,
     metrics: ShardMetrics,
     /// Events for the next turn, with their arrival times. The events of connections aren't here:
@@ -125,8 +125,8 @@ pub struct Shard {
     /// When Raft's clock ticks next.
     next_tick: Time,
     leadership: Leadership,
-    holdings: Holdings,
-    backups: turn::visits::Backups,
+    hosted_groups: HostedGroups,
+    backups: turn::admin_calls::Backups,
     level: LevelChanges,
     floor: turn::floor::FloorRise,
     options: turn::first_settings::OptionsOffer,
@@ -157,7 +157,7 @@ impl Shard {
         source: &mut dyn SegmentSource,
         now: Now,
     ) -> Result<Shard, String> {
-        let holdings = Holdings::new(config.journal_cache_bytes);
+        let hosted_groups = HostedGroups::new(config.journal_cache_bytes);
         config.journal_cache_bytes /= files.len().max(1);
         let mut groups = Vec::with_capacity(files.len());
         let mut catalog = Catalog::new(config.groups, &config.formed, config.formed_level);
@@ -182,7 +182,7 @@ impl Shard {
             connections: Connections::new(config.connections_max_idle),
             sessions: Sessions::new(&config.access),
             quotas: Quotas::default(),
-            access: AccessUpkeep::default(),
+            access: AccessMaintenance::default(),
             produce: ProduceState::default(),
             fetches: Fetches::new(&config.memory, config.seed ^ now.wallclock.0 as u64),
             repairs: Repairs::new(config.scrub_bytes_per_second, scrub_seed, now.time),
@@ -195,10 +195,10 @@ impl Shard {
             moves: Moves::default(),
             schemas: Default::default(),
             disk_space: None,
-            upkeep: Upkeep::new(now.time, config.retention_interval),
+            maintenance: Maintenance::new(now.time, config.retention_interval),
             early_purges: turn::trash::EarlyPurges::default(),
-            cache: CacheUpkeep::new(now.time),
-            gate: Gate::new(&config, now.time),
+            cache: CacheMaintenance::new(now.time),
+            read_barrier: ReadBarrier::new(&config, now.time),
             clocks: Clocks::default(),
             confirmations: Confirmations::default(),
             catalog_lag: CatalogLag::default(),
@@ -208,8 +208,8 @@ impl Shard {
             balancer: Default::default(),
             next_report: now.time,
             traffic: PartitionTraffic::default(),
-            next_news: now.time,
-            steps: Default::default(),
+            next_gossip: now.time,
+            time_slices: Default::default(),
             random: Random::new(config.seed),
             metrics: ShardMetrics::default(),
             inputs: VecDeque::new(),
@@ -219,7 +219,7 @@ impl Shard {
             next_tick: now.time + RAFT_TICK,
             leadership: Leadership::new(now.time),
             backups: Default::default(),
-            holdings,
+            hosted_groups,
             level: LevelChanges::default(),
             floor,
             options: Default::default(),

@@ -35,7 +35,7 @@ pub(super) struct LiveId {
     /// The number of the outbox batch that has this id's last record.
     pub recorded: u64,
     /// Whether the state has changed since the last record, for example by a confirmed outcome.
-    pub has_news: bool,
+    pub has_new_confirmation: bool,
     /// The InitProducerId request of a new producer instance, while it waits for the present epoch.
     heir: Option<Caller>,
     /// The newest connection over which a request of transaction version 1 came.
@@ -81,14 +81,14 @@ impl LiveId {
             clock: Clock::new(now.time),
             waiters: Vec::new(),
             recorded: 0,
-            has_news: false,
+            has_new_confirmation: false,
             heir: None,
             connection: None,
         }
     }
 
     fn take_record(&mut self) -> Record {
-        self.has_news = false;
+        self.has_new_confirmation = false;
         Record::Id { id: self.id.clone(), state: self.state.clone() }
     }
 
@@ -117,7 +117,7 @@ impl LiveId {
         let done = self.state.unconfirmed.extract_if(.., |(to, outcome)| is_done(*to, outcome));
         for (to, outcome) in done {
             self.admissions.forget(to, outcome.number);
-            self.has_news = true;
+            self.has_new_confirmation = true;
         }
         self.release_waiters(outbox);
     }

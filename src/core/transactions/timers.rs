@@ -91,12 +91,13 @@ impl Leader {
         live.clock.owed_then = state.number;
         // If the wall clock was set back, record the earlier start time. Otherwise each new leader
         // would grant the whole time-out again.
-        live.has_news = state.since > now.wallclock;
+        live.has_new_confirmation = state.since > now.wallclock;
         state.since = state.since.min(now.wallclock);
         live.clock.earlier_ms = now.wallclock.0 - state.since.0;
         let latest = (i64::from(state.timeout_ms) - EXTENSION_MS).max(0);
         if state.phase == Phase::Ongoing && !state.is_extended && live.clock.earlier_ms > latest {
-            (live.clock.earlier_ms, state.is_extended, live.has_news) = (latest, true, true);
+            (live.clock.earlier_ms, state.is_extended, live.has_new_confirmation) =
+                (latest, true, true);
         }
         self.timers.arm(&mut live, now.time);
         self.ids.insert(id.clone(), live);
@@ -158,7 +159,7 @@ impl Leader {
             self.outbox.record(&Record::Expired { id });
             return;
         }
-        if live.has_news {
+        if live.has_new_confirmation {
             live.record(&mut self.outbox);
         }
         self.timers.arm(live, if deadline > now { deadline } else { now + RETENTION_INTERVAL });

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::dense_file::{Original, copy_file, directory_with_remains};
+use super::dense_file::{Original, copy_file, directory_with_dead_extents};
 use super::live_source::Pace;
 use super::source::{self, OpenFile, Source, without_time};
 use super::target::Room;
@@ -160,7 +160,7 @@ impl DenseCopy {
     /// blocks, and needn't be copied again.
     fn recognise_erased(&mut self) {
         for id in self.lacking() {
-            let directory = |file: &dyn OpenFile| directory_with_remains(self.group, id, file);
+            let directory = |file: &dyn OpenFile| directory_with_dead_extents(self.group, id, file);
             let is_same = || {
                 let copy = source::open(&dense_path(self.room.path(), self.group, id)).ok()?;
                 Some(directory(&copy)? == directory(&*self.open(id).ok()??)?)

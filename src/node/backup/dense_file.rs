@@ -102,8 +102,8 @@ pub(crate) fn copy_file(
         original.read(at, &mut window[kept..], &mut piece, pace)?;
         // Deleted records are zeroed in the copy. The node may not have erased them yet, and later
         // backups reuse this copy.
-        if let Some(remains) = &directory.remains {
-            remains.erase_in(at, &mut window[kept..]);
+        if let Some(dead_extents) = &directory.dead_extents {
+            dead_extents.erase_in(at, &mut window[kept..]);
         }
         write(&copy, at, &window[kept..], &mut piece).map_err(failed)?;
         let is_read = |(at, bytes): (u64, usize)| at + bytes as u64 <= until;
@@ -135,7 +135,7 @@ pub(crate) fn copy_file(
 /// Reads the list of blocks of a dense file that was a journal segment, and has ranges that the
 /// node must erase. The list is the same before and after the erasure. Returns `None` for any other
 /// file.
-pub(super) fn directory_with_remains(
+pub(super) fn directory_with_dead_extents(
     group: RaftGroupId,
     id: DenseId,
     file: &dyn OpenFile,
@@ -147,7 +147,7 @@ pub(super) fn directory_with_remains(
     let directory = Directory::read(group, id, bytes, &mut |at, into| {
         read_paced(file, at, into, &mut piece, &mut unpaced).map_err(|error| error.to_string())
     });
-    directory.ok().filter(|directory| directory.remains.is_some())
+    directory.ok().filter(|directory| directory.dead_extents.is_some())
 }
 
 /// Writes bytes to a file with direct I/O, by copying them through the aligned buffer `piece`.

@@ -10,9 +10,9 @@ use super::live_source::Pace;
 use super::source::OpenFile;
 use super::target::Target;
 use crate::data_dir::{dense_path, group_dir};
-use hutong_core::dense::remains::Remains;
+use hutong_core::dense::dead_extents::DeadExtents;
 use hutong_core::dense::{Block, Class, Directory};
-use hutong_core::journal::page::align_up;
+use hutong_core::journal::buffer::align_up;
 use hutong_core::shard::boundary::files::Identity;
 use hutong_protocol::model::ids::{
     CATALOG_GROUP as GROUP, DenseId, NodeId, PartitionKey, SegmentId,
@@ -131,17 +131,20 @@ fn a_damaged_footer_is_whole_in_the_copy() {
 }
 
 #[test]
-fn a_copy_has_no_remains_and_is_not_made_again_when_the_node_erases_them() {
+fn a_copy_has_no_dead_extents_and_is_not_made_again_when_the_node_erases_them() {
     let (dirs, mut copy) = Dirs::new();
     let kept = |segment, pages: [u8; 5], seconds| {
         // The block's list of extents, with one entry, lies behind a segment of four pages.
         let (file, first, next, at) = (DenseId(1), Offset(0), Offset(1), (1 << 44) + 16384);
         let blocks = vec![(KEY, Block { first, next, max_timestamp: 0, at, bytes: 100, file })];
-        let remains =
-            Some(Remains { segment: SegmentId(segment), extents: vec![4096..8192, 12288..16384] });
+        let dead_extents = Some(DeadExtents {
+            segment: SegmentId(segment),
+            extents: vec![4096..8192, 12288..16384],
+        });
         let mut content = pages.map(|byte| [byte; 4096]).concat();
         content.extend(
-            Directory { remains, ..Directory::new(file, Class::Segment, blocks) }.encode(GROUP),
+            Directory { dead_extents, ..Directory::new(file, Class::Segment, blocks) }
+                .encode(GROUP),
         );
         fs::write(dirs.path(1), &content).unwrap();
         let time = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);

@@ -18,7 +18,7 @@ use crate::data_dir::{group_dir, names_in, random};
 use crate::os::process::disk;
 use hutong_core::metadata::Catalog;
 use hutong_core::shard::log::checkpoint::Checkpoint;
-use hutong_protocol::limits::{YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES};
+use hutong_protocol::limits::{SMALL_JOURNAL_AHEAD_BYTES, SMALL_JOURNAL_STEP_BYTES};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::security::scram::{Credential, Hash, ITERATIONS_MIN, SALT_BYTES};
 use hutong_protocol::security::secret::Secret;
@@ -29,7 +29,7 @@ pub const USER: &str = "restore";
 pub const HASH: Hash = Hash::Sha256;
 
 /// The disk space that the node takes for the new entries of each Raft group, even an empty one.
-const ROOM_OF_JOURNAL: u64 = YOUNG_AHEAD_BYTES.next_multiple_of(YOUNG_STEP_BYTES);
+const ROOM_OF_JOURNAL: u64 = SMALL_JOURNAL_AHEAD_BYTES.next_multiple_of(SMALL_JOURNAL_STEP_BYTES);
 
 /// The contents of an extract.
 pub struct Extract {

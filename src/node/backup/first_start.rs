@@ -39,7 +39,7 @@ pub(crate) fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -
     for peer in config.peers.iter().filter(|peer| is_new && peer.node != node) {
         // Any answer means that the other node runs, even a refusal.
         let answers = |dialer: Dialer| {
-            let hello = Hello::of_visitor(&dir.facts().cluster_id);
+            let hello = Hello::of_admin_client(&dir.facts().cluster_id);
             let answer = NodeConnection::greet_by(&dialer, &peer.host, peer.port, hello, TIMEOUT);
             answer.err().is_none_or(|error| is_tls_mistake(&error))
         };

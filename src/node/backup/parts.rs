@@ -27,7 +27,7 @@ use hutong_core::dense::block::bytes_of;
 use hutong_core::dense::gather::read_blocks;
 use hutong_core::dense::writer::Writer;
 use hutong_core::dense::{Block, Class, Directory};
-use hutong_core::journal::page::align_up;
+use hutong_core::journal::buffer::align_up;
 use hutong_core::metadata::Catalog;
 use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_protocol::model::ids::PartitionKey;

@@ -8,8 +8,8 @@ use std::os::unix::fs::FileExt;
 use super::target::Room;
 use crate::data_dir::{names_in, segment_of_name, segment_path};
 use crate::os::aligned::{AlignedMemory, open_direct};
+use hutong_core::journal::buffer::align_up;
 use hutong_core::journal::format::SegmentHeader;
-use hutong_core::journal::page::align_up;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 

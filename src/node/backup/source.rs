@@ -15,7 +15,7 @@ use crate::data_dir::{
 };
 use crate::disk::budget::DiskShare;
 use crate::os::aligned::AlignedMemory;
-use hutong_core::journal::page::align_up;
+use hutong_core::journal::buffer::align_up;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
 use hutong_core::shard::peers::backup_wire::{encode_listing, put_identity};

@@ -22,7 +22,7 @@ use hutong_core::replica::members::Members;
 use hutong_core::replica::vote::{Vote, VoteFile};
 use hutong_core::shard::boundary::files::{GroupFile, Listing};
 use hutong_core::shard::log::checkpoint::Checkpoint;
-use hutong_core::shard::log::marker::marker;
+use hutong_core::shard::log::in_progress::in_progress_file;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::Wallclock;
@@ -134,10 +134,10 @@ impl Running {
                     fs::write(self.path("data", segment.0), bytes).unwrap();
                     self.journal.on_segment_created(segment);
                 }
-                JournalOutput::Write { write, segment, at, page } => {
+                JournalOutput::Write { write, segment, at, buffer } => {
                     let path = self.path("data", segment.0);
                     let file = File::options().write(true).open(path).unwrap();
-                    self.late.push(LateWrite { file, at, bytes: page.bytes().to_vec() });
+                    self.late.push(LateWrite { file, at, bytes: buffer.bytes().to_vec() });
                     if !self.is_late {
                         self.write_late();
                     }
@@ -440,7 +440,8 @@ fn a_group_that_moves_to_other_nodes_during_a_backup_is_left_out() {
         asked += 1;
         if asked == 2 {
             assert_eq!(node.copied(), [0, 1]);
-            group_dirs::remove(&node.top.join("data"), GROUP, &marker(GROUP, None)).unwrap();
+            group_dirs::remove(&node.top.join("data"), GROUP, &in_progress_file(GROUP, None))
+                .unwrap();
         }
         (10, 1)
     });

@@ -13,7 +13,7 @@ use crate::data_dir::random;
 use hutong_bucket::{Bucket, Failure};
 use hutong_core::journal::format::checksum;
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
-use hutong_core::packs::claims::{Claims, Halt, Holdings, LastEntries, Objects, Reading};
+use hutong_core::packs::claims::{Claims, Halt, LastEntries, LiveObjects, Objects, Reading};
 use hutong_core::packs::collector::owner_of;
 use hutong_core::packs::{Name, Span};
 use hutong_protocol::model::ids::RaftGroupId;
@@ -169,12 +169,12 @@ impl Claim {
     }
 
     /// Keeps only the contents by which `core/packs` decides which objects may be deleted.
-    pub fn into_holdings(self) -> Holdings {
+    pub fn into_live_objects(self) -> LiveObjects {
         let spans = self.spans.iter().map(|held| (held.group, held.span)).collect();
         let last_entries = self.last_entries();
         let by_group = |(group, next)| (RaftGroupId(group), next);
         let parts = self.files.into_values().flat_map(|file| file.parts);
-        Holdings {
+        LiveObjects {
             spans,
             next: self.next.map(|next| next.into_iter().map(by_group).collect()),
             parts: parts.map(|part| (part.name, part.bytes)).collect(),
@@ -199,7 +199,7 @@ impl Claims for ClaimsIn<'_> {
 
     fn try_read(&mut self, name: &ClaimName) -> Result<Reading, Halt> {
         let error = match Claim::read(self.0, name) {
-            Ok(claim) => return Ok(Reading::Held(claim.into_holdings())),
+            Ok(claim) => return Ok(Reading::Held(claim.into_live_objects())),
             Err(error) => error,
         };
         match error.downcast_ref() {

@@ -5,7 +5,7 @@
 //! - `requests`: sends the shards' requests to the bucket
 //! - `pack_checks`: verifies an uploaded pack in a directory before the local records are deleted
 //! - `claims`: reads and writes the objects that list what a cluster or a backup needs
-//! - `upkeep`: starts the two threads below
+//! - `maintenance`: starts the two threads below
 //! - `watch`: the thread that checks whether the bucket can be used
 //! - `rounds`: the thread that makes automatic backups, and collects garbage
 //! - `error_log`: keeps these threads from repeating an error in the log
@@ -15,8 +15,8 @@
 pub mod claims;
 mod error_log;
 pub mod link;
+pub(crate) mod maintenance;
 mod pack_checks;
 pub(crate) mod requests;
 mod rounds;
-pub(crate) mod upkeep;
 mod watch;

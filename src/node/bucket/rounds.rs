@@ -22,10 +22,10 @@ use crate::os::host;
 use hutong_bucket::Bucket;
 use hutong_core::metadata::BucketConfig;
 use hutong_core::packs::claim_names::ClaimKind;
-use hutong_core::packs::claims::{Holdings, Objects};
+use hutong_core::packs::claims::{LiveObjects, Objects};
 use hutong_core::packs::{Name, collector};
 use hutong_core::shard::boundary::bucket::BucketEvent;
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 
 /// How long another node may take to answer a backup's request, or to confirm the settings. Its
 /// disk may be very busy.
@@ -151,7 +151,7 @@ impl Rounds {
         claim.write(bucket, &name)?;
         let backed_up = if config.backs_up { self.back_up(bucket, config) } else { Ok(()) };
         let collected = claims::objects(bucket).and_then(|objects| {
-            let held = claim.into_holdings();
+            let held = claim.into_live_objects();
             report_lost_packs(&found, &held, &objects)?;
             let claims = &mut ClaimsIn(bucket);
             collector::check_alone(claims, owner, &held, &before)?;
@@ -172,7 +172,7 @@ impl Rounds {
         let shard = OwnShard::of(&self.node, 0);
         let (asked_at, began) = (shard.facts()?.at, Instant::now());
         while began.elapsed() < TIMEOUT {
-            tell(&self.node.shards[0], BucketEvent::WantsEvidence);
+            tell(&self.node.shards[0], BucketEvent::WantsBarrierProof);
             if let Some(config) = shard.facts()?.confirmed_after(asked_at) {
                 return Ok(config);
             }
@@ -204,9 +204,9 @@ impl Rounds {
 
 /// Tells the leader of each Raft group which of its packs are missing from the bucket. The leader
 /// reports them, and uploads their records again if it can.
-fn report_lost_packs(found: &Survey, held: &Holdings, objects: &Objects) -> Result<()> {
+fn report_lost_packs(found: &Survey, held: &LiveObjects, objects: &Objects) -> Result<()> {
     for Name { group, number, .. } in held.missing_packs(objects) {
-        found.leader(group)?.shard.visit(&Visit::Lost { group, number })?;
+        found.leader(group)?.shard.admin_call(&AdminCall::Lost { group, number })?;
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::free_memory;
 use crate::config::{ByteSize, Config, cgroups};
-use crate::os::disk_memory::REGION_BYTES;
+use crate::os::disk_memory::ARENA_BYTES;
 use hutong_protocol::limits::{JOURNAL_CACHE_AGE, JOURNAL_CACHE_BYTES_DEFAULT};
 
 /// Without a memory limit, the cache takes up to this part of the machine's memory. So three nodes
@@ -30,7 +30,7 @@ impl CacheBounds {
         let shards = usize::from(config.shards);
         if config.is_journal_cache_given() {
             let shard_bytes = config.journal_cache_bytes - config.recent_cache_bytes();
-            let node_bytes = shards * shard_bytes.next_multiple_of(REGION_BYTES);
+            let node_bytes = shards * shard_bytes.next_multiple_of(ARENA_BYTES);
             return CacheBounds { node_bytes, shard_bytes, age: None };
         }
         let of_host =
@@ -41,16 +41,16 @@ impl CacheBounds {
         let bytes = spare.map_or(of_host, |spare| spare / 4 * 3);
         // Other programs share the limit of a parent group, so it can only make the cache smaller.
         let bytes = if own_limit == config.limits.memory { bytes } else { bytes.min(of_host) };
-        let node_bytes = bytes - bytes % REGION_BYTES;
+        let node_bytes = bytes - bytes % ARENA_BYTES;
         CacheBounds { node_bytes, shard_bytes: node_bytes, age: Some(JOURNAL_CACHE_AGE) }
     }
 
-    pub(super) fn node_regions(&self) -> usize {
-        self.node_bytes / REGION_BYTES
+    pub(super) fn node_arenas(&self) -> usize {
+        self.node_bytes / ARENA_BYTES
     }
 
-    pub(super) fn shard_regions(&self) -> usize {
-        self.shard_bytes.div_ceil(REGION_BYTES)
+    pub(super) fn shard_arenas(&self) -> usize {
+        self.shard_bytes.div_ceil(ARENA_BYTES)
     }
 
     /// A line for the log, if the node has chosen the size of its cache.

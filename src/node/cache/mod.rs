@@ -23,7 +23,7 @@ pub use bounds::CacheBounds;
 pub use shard_side::ShardCache;
 
 use crate::mail::{Mailbox, ShardMail};
-use crate::os::disk_memory::{REGION_BYTES, ReadyRegion};
+use crate::os::disk_memory::{ARENA_BYTES, ReadyArena};
 use crate::os::host;
 use free_memory::{FreeBytes, FreeMemory};
 use hutong_core::shard::boundary::cache::CacheLimit;
@@ -43,7 +43,7 @@ const NOTE_PAUSE: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub struct Grant {
     pub limit: CacheLimit,
-    pub region: Option<ReadyRegion>,
+    pub arena: Option<ReadyArena>,
 }
 
 /// Starts the threads, unless the cache has no memory for older entries. Returns the side of each
@@ -54,13 +54,13 @@ pub struct Grant {
 pub(crate) fn start(bounds: CacheBounds, mailboxes: &[Mailbox]) -> io::Result<Vec<ShardCache>> {
     let demands: Vec<Arc<Demand>> = mailboxes.iter().map(|_| Arc::default()).collect();
     let sides = demands.iter().cloned().map(ShardCache::new).collect();
-    if bounds.node_regions() == 0 {
+    if bounds.node_arenas() == 0 {
         return Ok(sides);
     }
     let ((order, orders), (deliver, deliveries)) = (flume::bounded(1), flume::bounded(1));
     std::thread::Builder::new().name("cache-memory".to_string()).spawn(move || {
         host::lower_thread_priority();
-        while orders.recv().is_ok() && deliver.send(ReadyRegion::new()).is_ok() {}
+        while orders.recv().is_ok() && deliver.send(ReadyArena::new()).is_ok() {}
     })?;
     let watch = Watch {
         bounds,
@@ -95,11 +95,11 @@ struct Watch {
 }
 
 impl Watch {
-    fn run(mut self, deliveries: &flume::Receiver<Option<ReadyRegion>>) {
+    fn run(mut self, deliveries: &flume::Receiver<Option<ReadyArena>>) {
         let (mut next_check, mut next_glance) = (Instant::now(), Instant::now());
         loop {
             match deliveries.recv_deadline(next_check.min(next_glance)) {
-                Ok(region) => self.on_region(region),
+                Ok(arena) => self.on_arena(arena),
                 Err(flume::RecvTimeoutError::Timeout) => {}
                 Err(flume::RecvTimeoutError::Disconnected) => return,
             }
@@ -134,14 +134,14 @@ impl Watch {
 
     fn read_memory(&mut self, decide: fn(&mut Shares, Supply)) -> Duration {
         let FreeBytes { supply, available } = self.free_memory.read();
-        let before: Vec<usize> = self.shares.regions().collect();
+        let before: Vec<usize> = self.shares.arenas().collect();
         decide(&mut self.shares, supply);
-        for (shard, regions) in self.shares.regions().enumerate() {
-            if regions < before[shard] {
+        for (shard, arenas) in self.shares.arenas().enumerate() {
+            if arenas < before[shard] {
                 self.grant(shard, None);
             }
         }
-        let (before, after) = (before.iter().sum::<usize>(), self.shares.regions().sum::<usize>());
+        let (before, after) = (before.iter().sum::<usize>(), self.shares.arenas().sum::<usize>());
         if matches!(supply, Supply::Short { .. })
             && after < before
             && self.noted.is_none_or(|noted| noted.elapsed() >= NOTE_PAUSE)
@@ -150,7 +150,7 @@ impl Watch {
             tracing::info!(
                 "memory is short, so the journal cache gives back some of its {} MiB. It grows \
                  again when memory is free",
-                (before * REGION_BYTES) >> 20
+                (before * ARENA_BYTES) >> 20
             );
         }
         match after {
@@ -160,19 +160,19 @@ impl Watch {
         }
     }
 
-    fn on_region(&mut self, region: Option<ReadyRegion>) {
+    fn on_arena(&mut self, arena: Option<ReadyArena>) {
         let Some(shard) = self.ordered_for.take() else { return };
-        match region {
-            Some(region) if self.shares.grow(shard) => self.grant(shard, Some(region)),
+        match arena {
+            Some(arena) if self.shares.grow(shard) => self.grant(shard, Some(arena)),
             Some(_) => {}
             None => self.shares.on_refusal(),
         }
     }
 
-    fn grant(&self, shard: usize, region: Option<ReadyRegion>) {
-        let regions = self.shares.regions().nth(shard).unwrap_or(0);
-        let bytes = self.bounds.shard_bytes.min(regions * REGION_BYTES);
-        let grant = Grant { limit: CacheLimit { bytes, age: self.bounds.age }, region };
+    fn grant(&self, shard: usize, arena: Option<ReadyArena>) {
+        let arenas = self.shares.arenas().nth(shard).unwrap_or(0);
+        let bytes = self.bounds.shard_bytes.min(arenas * ARENA_BYTES);
+        let grant = Grant { limit: CacheLimit { bytes, age: self.bounds.age }, arena };
         // A shard that has stopped needs no memory.
         let _ = self.mailboxes[shard].unbounded_send(ShardMail::Cache(Box::new(grant)));
     }

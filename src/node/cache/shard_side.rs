@@ -9,7 +9,7 @@ use nix::time::{ClockId, clock_gettime};
 
 use super::Grant;
 use super::shares::Need;
-use crate::os::disk_memory::{REGION_BYTES, release_surplus, reserve_regions};
+use crate::os::disk_memory::{ARENA_BYTES, release_surplus, reserve_arenas};
 use hutong_core::shard::boundary::cache::{CacheLimit, CacheUse, Growth};
 
 /// A shard asks for the memory that it will need in this many ticks, at the rate of the last one.
@@ -89,10 +89,10 @@ impl ShardCache {
     }
 
     /// Takes a grant, and returns the limit for the core.
-    pub(crate) fn accept(&mut self, Grant { limit, region }: Grant) -> CacheLimit {
-        reserve_regions(limit.bytes.div_ceil(REGION_BYTES));
-        if let Some(region) = region {
-            region.add_to_pool();
+    pub(crate) fn accept(&mut self, Grant { limit, arena }: Grant) -> CacheLimit {
+        reserve_arenas(limit.bytes.div_ceil(ARENA_BYTES));
+        if let Some(arena) = arena {
+            arena.add_to_pool();
         }
         if limit.bytes < std::mem::replace(&mut self.limit_bytes, limit.bytes) {
             self.shrinking_ticks = SHRINKING_TICKS;
@@ -138,7 +138,7 @@ impl ShardCache {
         let coming = lasting.max(BURST_TICKS_AHEAD * appended).saturating_sub(used.recent_room);
         let all = used.older_bytes + coming;
         let needed = used.needed_bytes + if used.growth == Growth::Needed { coming } else { 0 };
-        let has_spare = used.older_bytes > used.needed_bytes + REGION_BYTES;
+        let has_spare = used.older_bytes > used.needed_bytes + ARENA_BYTES;
         Need {
             bytes: if self.busy_ticks > 0 { needed.max(all.min(self.limit_bytes)) } else { all },
             covers: if has_spare { COVERS_PLENTY } else { used.needed_for },

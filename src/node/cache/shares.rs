@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::bounds::CacheBounds;
-use crate::os::disk_memory::REGION_BYTES;
+use crate::os::disk_memory::ARENA_BYTES;
 
 /// After memory was short, the cache doesn't grow for this many checks.
 const CALM_CHECKS: u32 = 50;
@@ -55,7 +55,7 @@ pub(super) struct Need {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Share {
-    regions: usize,
+    arenas: usize,
     /// How many regions the shard needs, within its own bound.
     wanted: usize,
     covers: Duration,
@@ -71,7 +71,7 @@ pub(super) struct Shares {
     bounds: CacheBounds,
     shares: Vec<Share>,
     /// How many more regions the free memory allows until the next check.
-    spare_regions: usize,
+    spare_arenas: usize,
     /// For how many more checks the cache doesn't grow.
     calm_checks: u32,
     /// The shortage for which regions were taken back since the last check, in bytes.
@@ -84,24 +84,24 @@ impl Shares {
         Shares {
             bounds,
             shares: vec![Share::default(); shards],
-            spare_regions: 0,
+            spare_arenas: 0,
             calm_checks: 0,
             covered_shortage: 0,
         }
     }
 
     /// The number of regions of each shard.
-    pub fn regions(&self) -> impl Iterator<Item = usize> {
-        self.shares.iter().map(|share| share.regions)
+    pub fn arenas(&self) -> impl Iterator<Item = usize> {
+        self.shares.iter().map(|share| share.arenas)
     }
 
     /// Takes the shards' reports. Returns whether any shard has memory, or needs some.
     pub fn is_needed(&mut self, needs: Vec<Need>) -> bool {
         for (share, need) in self.shares.iter_mut().zip(needs) {
-            share.wanted = need.bytes.div_ceil(REGION_BYTES).min(self.bounds.shard_regions());
+            share.wanted = need.bytes.div_ceil(ARENA_BYTES).min(self.bounds.shard_arenas());
             share.covers = need.covers;
         }
-        self.shares.iter().any(|share| share.regions > 0 || share.wanted > 0)
+        self.shares.iter().any(|share| share.arenas > 0 || share.wanted > 0)
     }
 
     /// Takes regions back that are needed elsewhere, or not at all.
@@ -110,17 +110,17 @@ impl Shares {
         self.calm_checks = self.calm_checks.saturating_sub(1);
         for share in &mut self.shares {
             // One spare region stays, so that a light load doesn't get a new one for each entry.
-            let has_surplus = share.regions > share.wanted + 1;
+            let has_surplus = share.arenas > share.wanted + 1;
             share.surplus_checks = if has_surplus { share.surplus_checks + 1 } else { 0 };
             share.most_wanted = if has_surplus { share.most_wanted.max(share.wanted) } else { 0 };
             if share.surplus_checks >= SURPLUS_CHECKS {
-                share.regions = share.regions.min(share.most_wanted + 1);
+                share.arenas = share.arenas.min(share.most_wanted + 1);
                 (share.surplus_checks, share.most_wanted) = (0, 0);
             }
         }
         match supply {
             Supply::Enough { spare } => {
-                self.spare_regions = spare / REGION_BYTES;
+                self.spare_arenas = spare / ARENA_BYTES;
                 self.even_out();
             }
             Supply::Short { .. } => self.glance(supply),
@@ -132,18 +132,18 @@ impl Shares {
     pub fn glance(&mut self, supply: Supply) {
         let Supply::Short { by } = supply else { return };
         // Twice the shortage is given back, since the program that causes it may still grow.
-        let regions = (2 * by.saturating_sub(self.covered_shortage)).div_ceil(REGION_BYTES);
-        self.covered_shortage += regions * REGION_BYTES / 2;
-        self.give_back(regions);
+        let arenas = (2 * by.saturating_sub(self.covered_shortage)).div_ceil(ARENA_BYTES);
+        self.covered_shortage += arenas * ARENA_BYTES / 2;
+        self.give_back(arenas);
     }
 
-    fn give_back(&mut self, regions: usize) {
+    fn give_back(&mut self, arenas: usize) {
         self.on_refusal();
-        self.shares.iter_mut().for_each(|share| share.regions = share.regions.min(share.wanted));
-        for _ in 0..regions {
-            let largest = self.shares.iter_mut().max_by_key(|share| share.regions);
-            let Some(largest) = largest.filter(|share| share.regions > 0) else { return };
-            largest.regions -= 1;
+        self.shares.iter_mut().for_each(|share| share.arenas = share.arenas.min(share.wanted));
+        for _ in 0..arenas {
+            let largest = self.shares.iter_mut().max_by_key(|share| share.arenas);
+            let Some(largest) = largest.filter(|share| share.arenas > 0) else { return };
+            largest.arenas -= 1;
         }
     }
 
@@ -155,24 +155,23 @@ impl Shares {
         };
         let enough = self.shares[needy].covers.mul_f64(LEAD_FACTOR) + LEAD;
         let donors = self.shares.iter_mut().filter(|share| {
-            share.regions > share.wanted || (share.regions > 0 && share.covers > enough)
+            share.arenas > share.wanted || (share.arenas > 0 && share.covers > enough)
         });
-        if let Some(donor) = donors.max_by_key(|share| (share.regions > share.wanted, share.covers))
+        if let Some(donor) = donors.max_by_key(|share| (share.arenas > share.wanted, share.covers))
         {
-            donor.regions -= 1;
+            donor.arenas -= 1;
         }
     }
 
     fn neediest(&self) -> Option<usize> {
-        let needy =
-            self.shares.iter().enumerate().filter(|(_, share)| share.wanted > share.regions);
+        let needy = self.shares.iter().enumerate().filter(|(_, share)| share.wanted > share.arenas);
         needy.min_by_key(|(_, share)| share.covers).map(|(shard, _)| shard)
     }
 
     fn has_room(&self) -> bool {
-        self.spare_regions > 0
+        self.spare_arenas > 0
             && self.calm_checks == 0
-            && self.regions().sum::<usize>() < self.bounds.node_regions()
+            && self.arenas().sum::<usize>() < self.bounds.node_arenas()
     }
 
     /// The shard for which the next region should be made ready, if any.
@@ -183,8 +182,8 @@ impl Shares {
     /// A region for this shard is ready. Returns false if memory has become short meanwhile.
     pub fn grow(&mut self, shard: usize) -> bool {
         let grows = self.calm_checks == 0;
-        self.shares[shard].regions += usize::from(grows);
-        self.spare_regions = self.spare_regions.saturating_sub(1);
+        self.shares[shard].arenas += usize::from(grows);
+        self.spare_arenas = self.spare_arenas.saturating_sub(1);
         grows
     }
 
@@ -209,8 +208,8 @@ mod tests {
     }
 
     impl Node {
-        fn new(regions: usize, rates: &[f64]) -> Node {
-            let bytes = regions * REGION_BYTES;
+        fn new(arenas: usize, rates: &[f64]) -> Node {
+            let bytes = arenas * ARENA_BYTES;
             let bounds = CacheBounds { node_bytes: bytes, shard_bytes: bytes, age: None };
             let shares = Shares::new(bounds, rates.len());
             Node { shares, rates: rates.to_vec(), filled: vec![0.0; rates.len()] }
@@ -219,11 +218,11 @@ mod tests {
         /// Returns the regions of each shard after this many checks, of which a second has ten.
         fn run(&mut self, checks: u32, supply: Supply) -> Vec<usize> {
             for _ in 0..checks {
-                let shards = self.filled.iter_mut().zip(&self.rates).zip(self.shares.regions());
-                let needs = shards.map(|((filled, rate), regions)| {
-                    *filled = (*filled + rate / 10.0).min(regions as f64).min(300.0 * rate);
+                let shards = self.filled.iter_mut().zip(&self.rates).zip(self.shares.arenas());
+                let needs = shards.map(|((filled, rate), arenas)| {
+                    *filled = (*filled + rate / 10.0).min(arenas as f64).min(300.0 * rate);
                     let covers = if *rate > 0.0 { *filled / rate } else { 300.0 };
-                    let bytes = ((*filled + rate / 2.0) * REGION_BYTES as f64) as usize;
+                    let bytes = ((*filled + rate / 2.0) * ARENA_BYTES as f64) as usize;
                     Need { bytes, covers: Duration::from_secs_f64(covers) }
                 });
                 let needs = needs.collect();
@@ -233,9 +232,9 @@ mod tests {
                 while let Some(shard) = self.shares.next_to_grow() {
                     assert!(self.shares.grow(shard));
                 }
-                assert!(self.shares.regions().sum::<usize>() <= self.shares.bounds.node_regions());
+                assert!(self.shares.arenas().sum::<usize>() <= self.shares.bounds.node_arenas());
             }
-            self.shares.regions().collect()
+            self.shares.arenas().collect()
         }
     }
 
@@ -259,15 +258,15 @@ mod tests {
     #[test]
     fn a_shortage_takes_memory_back_at_once_and_growth_waits_for_calm() {
         let mut node = Node::new(100, &[3.0, 1.0]);
-        let sum = |regions: Vec<usize>| regions.iter().sum::<usize>();
+        let sum = |arenas: Vec<usize>| arenas.iter().sum::<usize>();
         assert_eq!(sum(node.run(1000, PLENTY)), 100);
-        assert_eq!(sum(node.run(1, Supply::Short { by: 10 * REGION_BYTES })), 80);
-        for (regions_short, left) in [(10, 80), (7, 80), (15, 70), (15, 70)] {
-            node.shares.glance(Supply::Short { by: regions_short * REGION_BYTES });
-            assert_eq!(node.shares.regions().sum::<usize>(), left);
+        assert_eq!(sum(node.run(1, Supply::Short { by: 10 * ARENA_BYTES })), 80);
+        for (arenas_short, left) in [(10, 80), (7, 80), (15, 70), (15, 70)] {
+            node.shares.glance(Supply::Short { by: arenas_short * ARENA_BYTES });
+            assert_eq!(node.shares.arenas().sum::<usize>(), left);
         }
         assert_eq!(sum(node.run(CALM_CHECKS - 1, PLENTY)), 70);
-        assert!(sum(node.run(100, Supply::Enough { spare: REGION_BYTES - 1 })) <= 70);
+        assert!(sum(node.run(100, Supply::Enough { spare: ARENA_BYTES - 1 })) <= 70);
         assert_eq!(sum(node.run(1000, PLENTY)), 100);
         assert_eq!(node.run(1, Supply::Short { by: 1 << 40 }), [0, 0]);
         assert!(!node.shares.grow(0));

@@ -78,7 +78,7 @@ pub use cpus::{CpuPlacement, allowed_cpus, cpu_list};
 pub use disk_limits::DiskLimits;
 pub use fit::{Given, SHARDS_DEFAULT_MAX};
 pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
-pub use page::{PORT_DEFAULT as PAGE_PORT_DEFAULT, PageConfig, SchemaRegistry};
+pub use page::{PORT_DEFAULT as WEB_UI_PORT_DEFAULT, SchemaRegistry, WebUiConfig};
 pub use rest::{RestApi, RestConfig};
 pub use timings::Timings;
 
@@ -163,7 +163,7 @@ pub struct Config {
     /// The address of the metrics over HTTP. With port 0 the system chooses the port.
     pub metrics: Option<SocketAddr>,
     /// The settings of the web UI. `None` turns it off.
-    pub page: Option<PageConfig>,
+    pub page: Option<WebUiConfig>,
     /// The settings of records over HTTP. `None` turns them off.
     pub rest: Option<RestConfig>,
     /// The settings of the schema registry's port. `None` keeps it closed.
@@ -208,7 +208,7 @@ impl Config {
         let settling = Settling::new(&raw)?;
         let disk_limits = DiskLimits::new(&raw)?;
         let given = Given::of(&raw, allowed.len().min(usize::from(SHARDS_MAX)));
-        let page = PageConfig::new(&raw)?;
+        let page = WebUiConfig::new(&raw)?;
         let mut rest = RestConfig::new(&raw, RestApi::Records)?;
         let mut registry = RestConfig::new(&raw, RestApi::Registry)?;
         let bucket = settling::bucket(&raw)?;

@@ -14,7 +14,7 @@ pub const PORT_DEFAULT: u16 = 9088;
 
 /// Where the web UI is served, and under which names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PageConfig {
+pub struct WebUiConfig {
     /// With port 0 the system chooses the port.
     pub address: SocketAddr,
     /// Further names that a `Host` header may have: those of `--page-hosts`, and the name in
@@ -51,9 +51,9 @@ impl SchemaRegistry {
     }
 }
 
-impl PageConfig {
+impl WebUiConfig {
     /// Validates the options of the web UI. Returns `None` if the web UI is turned off.
-    pub(super) fn new(raw: &RawConfig) -> Result<Option<PageConfig>, ConfigError> {
+    pub(super) fn new(raw: &RawConfig) -> Result<Option<WebUiConfig>, ConfigError> {
         if raw.no_page == Some(true) {
             return Ok(None);
         }
@@ -68,7 +68,7 @@ impl PageConfig {
         let why = "--page-schema-registry can't be read: write one URL, such as http://HOST:8081.";
         let registry = |typed| SchemaRegistry::new(typed).ok_or(ConfigError(why.into()));
         let registry = raw.page_schema_registry.as_deref().map(registry).transpose()?;
-        Ok(Some(PageConfig { address, hosts, changes: raw.page_changes, certificate, registry }))
+        Ok(Some(WebUiConfig { address, hosts, changes: raw.page_changes, certificate, registry }))
     }
 }
 
@@ -76,9 +76,9 @@ impl PageConfig {
 mod tests {
     use super::*;
 
-    fn page(options: &str, file: &str) -> Result<Option<PageConfig>, ConfigError> {
+    fn page(options: &str, file: &str) -> Result<Option<WebUiConfig>, ConfigError> {
         let [options, file] = [options, file].map(|text| RawConfig::from_text(text).unwrap());
-        PageConfig::new(&options.over(file))
+        WebUiConfig::new(&options.over(file))
     }
 
     #[test]

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use super::files::{read_if_there, replace_file};
-use hutong_core::shard::boundary::ages::{AgeNotes, Jump, Spared};
+use hutong_core::shard::boundary::ages::{AgeNotes, ClockJump, Spared};
 use hutong_protocol::model::ids::FirstKey;
 use hutong_protocol::model::time::Wallclock;
 
@@ -45,7 +45,7 @@ pub(crate) fn read(data_dir: &Path) -> Result<AgeNotes> {
         serde_json::from_slice(&bytes).with_context(|| {
             format!("{} is damaged: check the clock, and remove it", file.display())
         })?;
-    let jump = |StoredJump { by_ms, age_ms }| Jump { by_ms, age_ms };
+    let jump = |StoredJump { by_ms, age_ms }| ClockJump { by_ms, age_ms };
     Ok(AgeNotes {
         as_of: as_of_ms.map(Wallclock),
         jumps: jumps.into_iter().map(jump).collect(),
@@ -60,7 +60,7 @@ pub(crate) fn read(data_dir: &Path) -> Result<AgeNotes> {
 /// The content of the file.
 pub(crate) fn encode(notes: &AgeNotes) -> std::io::Result<Vec<u8>> {
     let AgeNotes { as_of, jumps, spared, arrival_times_age_ms } = notes;
-    let jump = |&Jump { by_ms, age_ms }| StoredJump { by_ms, age_ms };
+    let jump = |&ClockJump { by_ms, age_ms }| StoredJump { by_ms, age_ms };
     Ok(serde_json::to_vec_pretty(&StoredNotes {
         as_of_ms: as_of.map(|time| time.0),
         jumps: jumps.iter().map(jump).collect(),

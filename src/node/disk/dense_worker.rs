@@ -1,8 +1,8 @@
 //! The thread of a node that runs the jobs on dense files, and frees removed files.
 //!
-//! The thread runs one job of each [`Lane`] at a time, and the lanes take turns step by step. Each
-//! step draws on the disk's `budget`. Jobs that aren't urgent are slowed further while journals are
-//! written.
+//! The thread runs one job of each [`JobSlot`] at a time, and the lanes take turns step by step.
+//! Each step draws on the disk's `budget`. Jobs that aren't urgent are slowed further while
+//! journals are written.
 //!
 //! The node doesn't join this thread. The thread ends with the process, and only then is the data
 //! directory unlocked. The next start deletes any file that was left incomplete.
@@ -23,7 +23,7 @@ use crate::os::clock::Clock;
 use crate::os::{channel, host};
 use hutong_core::dense::jobs::Done;
 use hutong_core::dense::jobs::Task;
-use hutong_core::dense::{Job, Lane};
+use hutong_core::dense::{Job, JobSlot};
 use hutong_protocol::limits::PACKS_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
@@ -45,8 +45,8 @@ struct QueuedJob {
 enum Order {
     Run(QueuedJob),
     Remove(RaftGroupId, DenseId),
-    SpareRemoved,
-    Hurry(RaftGroupId, Lane),
+    RecycledRemoved,
+    Hurry(RaftGroupId, JobSlot),
 }
 
 /// The handle of the thread for dense files. When its last clone is dropped, unfinished jobs are
@@ -89,13 +89,13 @@ impl DenseWorker {
     }
 
     /// Tells the thread that a spare segment may have been removed, so that it frees the space.
-    pub(crate) fn note_removed_spare(&self) {
-        let _ = self.orders.unbounded_send(Order::SpareRemoved);
+    pub(crate) fn note_removed_recycled(&self) {
+        let _ = self.orders.unbounded_send(Order::RecycledRemoved);
     }
 
     /// Makes a Raft group's job in this lane urgent, unless the job has ended.
-    pub(crate) fn hurry(&self, group: RaftGroupId, lane: Lane) {
-        let _ = self.orders.unbounded_send(Order::Hurry(group, lane));
+    pub(crate) fn hurry(&self, group: RaftGroupId, job_slot: JobSlot) {
+        let _ = self.orders.unbounded_send(Order::Hurry(group, job_slot));
         self.is_awaited.store(true, Ordering::Relaxed);
     }
 }
@@ -107,21 +107,21 @@ fn work(
     is_awaited: &Arc<AtomicBool>,
 ) {
     let clock = Clock::start();
-    let mut lanes = Lanes::default();
+    let mut job_slots = JobSlots::default();
     let mut rest_until = Instant::now();
     let mut settled_at = Instant::now();
     loop {
-        if !lanes.queues[Lane::Settle as usize].jobs.is_empty() {
+        if !job_slots.queues[JobSlot::Settle as usize].jobs.is_empty() {
             settled_at = Instant::now();
         } else if settled_at.elapsed() >= IDLE_AFTER {
             files.free_memory();
         }
-        let is_urgent = lanes.queues.iter().any(Queue::is_urgent);
+        let is_urgent = job_slots.queues.iter().any(Queue::is_urgent);
         is_awaited.store(is_urgent, Ordering::Relaxed);
         let until =
-            if lanes.queues.iter().all(|queue| queue.jobs.is_empty()) && !files.has_removed() {
+            if job_slots.queues.iter().all(|queue| queue.jobs.is_empty()) && !files.has_removed() {
                 Instant::now() + IDLE_AFTER
-            } else if !lanes.queues.iter().any(Queue::has_work) && !files.has_removed() {
+            } else if !job_slots.queues.iter().any(Queue::has_work) && !files.has_removed() {
                 Instant::now() + UPLOAD_PAUSE
             } else if is_urgent {
                 Instant::now()
@@ -129,13 +129,13 @@ fn work(
                 rest_until
             };
         match orders.wait(Some(until)) {
-            Ok(Order::Run(queued)) => lanes.add(queued),
+            Ok(Order::Run(queued)) => job_slots.add(queued),
             Ok(Order::Remove(group, file)) => files.remove(group, file),
-            Ok(Order::SpareRemoved) => files.note_removed(),
-            Ok(Order::Hurry(group, lane)) => lanes.hurry(group, lane),
+            Ok(Order::RecycledRemoved) => files.note_removed(),
+            Ok(Order::Hurry(group, job_slot)) => job_slots.hurry(group, job_slot),
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => {
-                let queue = lanes.take_turn(Instant::now() < rest_until);
+                let queue = job_slots.take_turn(Instant::now() < rest_until);
                 let is_urgent = queue.as_deref().is_some_and(Queue::is_urgent);
                 let pace = (!is_urgent).then(|| Pace::begin(spare, is_awaited.clone()));
                 let user = queue.as_deref().map_or(DiskUser::Copies, Queue::user);
@@ -190,7 +190,7 @@ impl Queue {
             && self
                 .jobs
                 .iter()
-                .any(|QueuedJob { job, .. }| job.is_urgent || job.lane() == Lane::Pack)
+                .any(|QueuedJob { job, .. }| job.is_urgent || job.job_slot() == JobSlot::Pack)
     }
 
     /// The user of the disk to which this lane's next step is charged.
@@ -225,23 +225,23 @@ impl Queue {
     }
 }
 
-/// A queue for each [`Lane`].
+/// A queue for each [`JobSlot`].
 #[derive(Default)]
-struct Lanes {
+struct JobSlots {
     queues: [Queue; 4],
 }
 
-impl Lanes {
+impl JobSlots {
     fn add(&mut self, queued: QueuedJob) {
-        // A brief job that keeps a segment as a dense file goes to `Lane::Answer`. In the lane that
-        // settles records, its urgency would also hurry the long copies of other Raft groups.
+        // A brief job that keeps a segment as a dense file goes to `JobSlot::Answer`. In the lane
+        // that settles records, its urgency would also hurry the long copies of other Raft groups.
         let is_brief = matches!(&queued.job.task, Task::Keep(task) if task.is_brief());
-        let lane = if is_brief { Lane::Answer } else { queued.job.lane() };
-        self.queues[lane as usize].jobs.push_back(queued);
+        let job_slot = if is_brief { JobSlot::Answer } else { queued.job.job_slot() };
+        self.queues[job_slot as usize].jobs.push_back(queued);
     }
 
-    fn hurry(&mut self, group: RaftGroupId, lane: Lane) {
-        for queued in &mut self.queues[lane as usize].jobs {
+    fn hurry(&mut self, group: RaftGroupId, job_slot: JobSlot) {
+        for queued in &mut self.queues[job_slot as usize].jobs {
             queued.job.is_urgent |= queued.job.group == group;
         }
     }
@@ -249,13 +249,14 @@ impl Lanes {
     /// The lane that does the next step: the one that has waited longest, by its weight.
     fn take_turn(&mut self, only_urgent: bool) -> Option<&mut Queue> {
         self.queues.iter_mut().for_each(|queue| queue.waited += 1);
-        let is_urgent = self.queues[Lane::Settle as usize].is_urgent();
-        let weight =
-            |lane| if is_urgent && lane == Lane::Settle as usize { SETTLE_WEIGHT } else { 1 };
-        let lanes = self.queues.iter_mut().enumerate();
-        let (_, queue) = lanes
+        let is_urgent = self.queues[JobSlot::Settle as usize].is_urgent();
+        let weight = |job_slot| {
+            if is_urgent && job_slot == JobSlot::Settle as usize { SETTLE_WEIGHT } else { 1 }
+        };
+        let job_slots = self.queues.iter_mut().enumerate();
+        let (_, queue) = job_slots
             .filter(|(_, queue)| queue.has_work() && (!only_urgent || queue.is_urgent()))
-            .min_by_key(|(lane, queue)| Reverse(queue.waited * weight(*lane)))?;
+            .min_by_key(|(job_slot, queue)| Reverse(queue.waited * weight(*job_slot)))?;
         queue.waited = 0;
         Some(queue)
     }
@@ -284,29 +285,29 @@ mod tests {
     }
 
     #[test]
-    fn only_the_job_of_that_group_and_lane_is_hurried() {
-        let mut lanes = Lanes::default();
-        lanes.add(job(RaftGroupId(1), false));
-        for (group, lane, is_urgent) in
-            [(1, Lane::Rewrite, false), (2, Lane::Settle, false), (1, Lane::Settle, true)]
+    fn only_the_job_of_that_group_and_job_slot_is_hurried() {
+        let mut job_slots = JobSlots::default();
+        job_slots.add(job(RaftGroupId(1), false));
+        for (group, job_slot, is_urgent) in
+            [(1, JobSlot::Rewrite, false), (2, JobSlot::Settle, false), (1, JobSlot::Settle, true)]
         {
-            lanes.hurry(RaftGroupId(group), lane);
-            assert_eq!(lanes.queues[0].is_urgent(), is_urgent);
+            job_slots.hurry(RaftGroupId(group), job_slot);
+            assert_eq!(job_slots.queues[0].is_urgent(), is_urgent);
         }
     }
 
     /// Gives each lane jobs that are urgent or not. Returns how many of 100 turns each one gets, if
     /// `rests` says in which turns only urgent jobs may run.
     fn turns(jobs: [&[bool]; 3], rests: fn(usize) -> bool) -> [usize; 3] {
-        let mut lanes = Lanes::default();
-        for ((lane, queue), jobs) in (0..).zip(&mut lanes.queues).zip(jobs) {
+        let mut job_slots = JobSlots::default();
+        for ((job_slot, queue), jobs) in (0..).zip(&mut job_slots.queues).zip(jobs) {
             for is_urgent in jobs {
-                queue.jobs.push_back(job(RaftGroupId(lane), *is_urgent));
+                queue.jobs.push_back(job(RaftGroupId(job_slot), *is_urgent));
             }
         }
         let mut turns = [0; 3];
         for turn in 0..100 {
-            if let Some(queue) = lanes.take_turn(rests(turn)) {
+            if let Some(queue) = job_slots.take_turn(rests(turn)) {
                 turns[queue.jobs[0].job.group.0 as usize] += 1;
             }
         }
@@ -314,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn urgent_settling_comes_first_and_no_lane_starves() {
+    fn urgent_settling_comes_first_and_no_job_slot_starves() {
         assert_eq!(turns([&[true], &[false], &[]], |_| false), [80, 20, 0]);
         assert_eq!(turns([&[false], &[false], &[]], |_| false), [50, 50, 0]);
         let [settle, rewrite, answer] = turns([&[false], &[false], &[true]], |turn| turn % 4 > 0);
@@ -322,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn only_lanes_with_an_urgent_job_go_on_during_a_rest() {
+    fn only_job_slots_with_an_urgent_job_go_on_during_a_rest() {
         assert_eq!(turns([&[false], &[false], &[false]], |_| true), [0, 0, 0]);
         assert_eq!(turns([&[false], &[false, true], &[]], |_| true), [0, 100, 0]);
     }

@@ -30,8 +30,8 @@ use crate::os::retry::patiently;
 use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_core::shard::input::DiskSpace;
 use hutong_protocol::limits::{
-    JOURNAL_DISK_BYTES_MIN, SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD, YOUNG_AHEAD_BYTES,
-    YOUNG_STEP_BYTES,
+    JOURNAL_DISK_BYTES_MIN, SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD, SMALL_JOURNAL_AHEAD_BYTES,
+    SMALL_JOURNAL_STEP_BYTES,
 };
 use hutong_protocol::model::ids::RaftGroupId;
 
@@ -40,11 +40,11 @@ use hutong_protocol::model::ids::RaftGroupId;
 const CHECKPOINT_GROWTH_BYTES: u64 = 8 << 20;
 
 /// The space with which a journal begins.
-const FIRST_PART_BYTES: u64 = YOUNG_AHEAD_BYTES.next_multiple_of(YOUNG_STEP_BYTES);
+const FIRST_PART_BYTES: u64 = SMALL_JOURNAL_AHEAD_BYTES.next_multiple_of(SMALL_JOURNAL_STEP_BYTES);
 
 /// How many bytes stay free even when a segment grows by its smallest part. A Raft group must be
 /// able to write a marker over its checkpoint before a snapshot can free its space.
-const MARKER_ROOM_BYTES: u64 = 64 << 10;
+const IN_PROGRESS_ROOM_BYTES: u64 = 64 << 10;
 
 /// ext4 counts a fiftieth of its blocks as free, up to this many, and gives them not even to root.
 const WITHHELD_BLOCKS_MAX: u64 = 4096;
@@ -118,7 +118,7 @@ pub(crate) fn measure(data_dir: &Path, ring: Ring) -> Option<DiskSpace> {
     let journals = group_ids(data_dir).len();
     // Journals get no space from a rest that is smaller than what they ask for.
     let step = match ring.sizes(journals).ahead_max {
-        Some(_) => YOUNG_STEP_BYTES,
+        Some(_) => SMALL_JOURNAL_STEP_BYTES,
         None => ring.segment_bytes,
     };
     let kept = CHECKPOINT_GROWTH_BYTES + ring.used_segment_bytes(journals) + step;
@@ -129,7 +129,7 @@ pub(crate) fn measure(data_dir: &Path, ring: Ring) -> Option<DiskSpace> {
 #[derive(Clone, Copy, Debug)]
 struct Room {
     free: u64,
-    spares: u64,
+    recycled_segments: u64,
     /// How much of a segment is used before the journal goes on in the next one.
     segment: u64,
     checkpoint: u64,
@@ -150,11 +150,11 @@ impl Room {
         {
             segment = ring.segment_bytes;
         }
-        let mut spares = 0;
+        let mut recycled_segments = 0;
         let mut checkpoint = 0;
         let mut beyond = 0;
         for Listed { group, names } in groups {
-            spares += count(names, "spare-") * ring.segment_bytes;
+            recycled_segments += count(names, "spare-") * ring.segment_bytes;
             checkpoint = file_bytes(data_dir, *group, "checkpoint").max(checkpoint);
             beyond += count(names, "segment-").saturating_sub(SEGMENTS_AHEAD + 1) * segment;
             for name in names {
@@ -165,11 +165,11 @@ impl Room {
         }
         let checkpoint = checkpoint + CHECKPOINT_GROWTH_BYTES;
         let reserve = beyond.min(segment);
-        Room { free: free_bytes(data_dir), spares, segment, checkpoint, reserve }
+        Room { free: free_bytes(data_dir), recycled_segments, segment, checkpoint, reserve }
     }
 
-    fn with_spares(&self) -> u64 {
-        self.free.saturating_add(self.spares)
+    fn with_recycled(&self) -> u64 {
+        self.free.saturating_add(self.recycled_segments)
     }
 
     /// How many bytes a new dense file must leave free on the disk.
@@ -204,9 +204,9 @@ pub(crate) fn make_for_dense(
 ) -> io::Result<u64> {
     let room = Room::of(data_dir, &groups(data_dir), ring);
     let leaves = room.left_by_dense(frees_space);
-    require(room.with_spares(), bytes + leaves)?;
+    require(room.with_recycled(), bytes + leaves)?;
     if room.free < bytes + room.checkpoint {
-        remove_spares(data_dir);
+        remove_recycled(data_dir);
     }
     Ok(leaves)
 }
@@ -217,7 +217,7 @@ pub(crate) fn may_reuse(data_dir: &Path, ring: Ring) -> bool {
     let (room, segment_bytes) = (Room::of(data_dir, &groups(data_dir), ring), ring.segment_bytes);
     room.free / 2 >= segment_bytes
         || room.reserve == 0
-        || room.with_spares() >= segment_bytes + room.reserve + room.checkpoint
+        || room.with_recycled() >= segment_bytes + room.reserve + room.checkpoint
 }
 
 /// Checks whether a group's journal may take `bytes` more bytes of the disk. Only the small part
@@ -243,8 +243,11 @@ pub fn check(data_dir: &Path, ring: Ring, group: RaftGroupId, bytes: u64) -> io:
 /// # Errors
 /// The system's error for a full disk, if it may not.
 pub(crate) fn check_copy(data_dir: &Path, bytes: u64) -> io::Result<()> {
-    let kept =
-        if bytes > SEGMENT_PART_BYTES_MAX { CHECKPOINT_GROWTH_BYTES } else { MARKER_ROOM_BYTES };
+    let kept = if bytes > SEGMENT_PART_BYTES_MAX {
+        CHECKPOINT_GROWTH_BYTES
+    } else {
+        IN_PROGRESS_ROOM_BYTES
+    };
     require(free_bytes(data_dir), bytes + kept)
 }
 
@@ -295,7 +298,7 @@ pub(crate) fn fill_holes(path: &Path) -> io::Result<()> {
 
 /// Deletes the files that all groups keep for reuse, and those whose space is still to be freed.
 /// Returns whether there were any.
-pub(crate) fn remove_spares(data_dir: &Path) -> bool {
+pub(crate) fn remove_recycled(data_dir: &Path) -> bool {
     remove_where(data_dir, is_unused)
 }
 
@@ -386,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_leaves_room_for_a_checkpoint_and_none_for_the_rest_of_young_journals() {
+    fn a_segment_leaves_room_for_a_checkpoint_and_none_for_the_rest_of_small_journals() {
         let dir = new_dir(2);
         let segment = |group| segment_path(&dir, RaftGroupId(group), SegmentId(0));
         // One segment of this size fits on the disk, but not two.
@@ -401,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_file_that_frees_space_gets_the_reserve_and_spares_count_as_room() {
+    fn only_a_file_that_frees_space_gets_the_reserve_and_recycled_segments_count_as_room() {
         let dir = new_dir(1);
         let (group, large) = (RaftGroupId(0), free_bytes(&dir) / 3 * 2);
         fs::write(segment_path(&dir, group, SegmentId(1)), []).unwrap();
@@ -436,13 +439,13 @@ mod tests {
     #[test]
     fn what_is_kept_for_reuse_goes_when_others_need_the_room() {
         let dir = new_dir(2);
-        assert!(!remove_spares(&dir));
+        assert!(!remove_recycled(&dir));
         for group in 0..2 {
             let dir = group_dir(&dir, RaftGroupId(group));
             fs::write(dir.join(format!("spare-{:020}.journal", 3)), []).unwrap();
             fs::write(dir.join("vote"), []).unwrap();
         }
-        assert!(remove_spares(&dir));
+        assert!(remove_recycled(&dir));
         for Listed { names, .. } in groups(&dir) {
             assert_eq!(names, ["vote"]);
         }

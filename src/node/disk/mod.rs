@@ -6,7 +6,7 @@
 //! - `dense_worker`, `dense_files/`: the thread that does the jobs on dense files, and its access
 //!   to the disk
 //! - `ring`: the sizes that bound the segments and spares of a node
-//! - `spares`: keeps the files of removed segments, for new segments and for dense files
+//! - `recycled`: keeps the files of removed segments, for new segments and for dense files
 //! - `removed`: frees the space of removed files bit by bit
 //! - `zeros`: fills new segments with zeros while that makes journal writes faster
 //! - `budget/`: divides what the journals leave of the disk among all other work
@@ -22,10 +22,10 @@ pub mod disk_room;
 pub mod failure;
 pub(crate) mod in_place;
 pub mod journal_files;
+pub mod recycled;
 pub mod removed;
 pub mod ring;
 pub mod segment_files;
 pub mod segment_source;
-pub mod spares;
 pub mod sync_probe;
 pub mod zeros;

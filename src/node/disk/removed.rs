@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use nix::libc;
 
 use super::disk_room::{self, Listed};
-use super::spares::{SPARES_MIN, reuses_files, revive};
+use super::recycled::{RECYCLED_SEGMENTS_MIN, reuses_files, revive};
 use crate::data_dir::{group_dir, is_removed, remove_if_there, removed_path};
 use crate::os::aligned::sync_dir;
 
@@ -83,8 +83,8 @@ impl Removed {
         self.listed.clear();
         for Listed { group, mut names } in disk_room::groups(&self.data_dir) {
             let dir = group_dir(&self.data_dir, group);
-            let mut spares = disk_room::count(&names, "spare-");
-            let wanted = if reuses_files(&dir, &names) { SPARES_MIN } else { 0 };
+            let mut recycled_segments = disk_room::count(&names, "spare-");
+            let wanted = if reuses_files(&dir, &names) { RECYCLED_SEGMENTS_MIN } else { 0 };
             names.retain(|name| is_removed(name));
             let paths = names.iter().map(|name| dir.join(name));
             // After a loss of power, a file that was cut must not come back under its old name.
@@ -93,9 +93,9 @@ impl Removed {
                 continue;
             }
             for path in paths {
-                let file = if spares < wanted { open_alone(&path) } else { None };
+                let file = if recycled_segments < wanted { open_alone(&path) } else { None };
                 match file.is_some_and(|file| revive(&path, &file, self.segment_bytes)) {
-                    true => spares += 1,
+                    true => recycled_segments += 1,
                     false => self.listed.push(path),
                 }
             }
@@ -186,7 +186,7 @@ mod tests {
         let steps = std::iter::from_fn(|| (!removed.is_empty()).then(|| removed.free(8192)));
         assert_eq!((steps.count(), left()), (120, 40));
         paths[50..90].iter().for_each(|path| remove_later(path).unwrap());
-        assert!(disk_room::remove_spares(&dir));
+        assert!(disk_room::remove_recycled(&dir));
         assert_eq!(left(), 10);
     }
 }

@@ -1,7 +1,7 @@
 //! The sizes of a node's *ring*: all its segments and spare files together.
 
 use hutong_core::journal::sizes::JournalSizes;
-use hutong_protocol::limits::YOUNG_STEP_BYTES;
+use hutong_protocol::limits::SMALL_JOURNAL_STEP_BYTES;
 
 /// The sizes that bound how many segments and spare files a node keeps.
 #[derive(Clone, Copy)]
@@ -22,6 +22,6 @@ impl Ring {
     /// The most of a segment that is used before its journal goes on in the next one.
     pub(crate) fn used_segment_bytes(self, journals: usize) -> u64 {
         // A segment is closed a little behind its limit.
-        (self.sizes(journals).segment_limit + YOUNG_STEP_BYTES).min(self.segment_bytes)
+        (self.sizes(journals).segment_limit + SMALL_JOURNAL_STEP_BYTES).min(self.segment_bytes)
     }
 }

@@ -23,9 +23,9 @@ use super::dense_files::DenseFiles;
 use super::dense_worker::DenseWorker;
 use super::disk_room;
 use super::failure::{failure, is_full};
+use super::recycled::{Erasing, discard_recycled, remove_segment, take_recycled};
 use super::removed::remove_later;
 use super::ring::Ring;
-use super::spares::{Erasing, discard_spares, remove_segment, take_spare};
 use super::zeros::{Filling, Zeros, passes_mark};
 use crate::config::DiskLimits;
 use crate::data_dir::{
@@ -35,19 +35,19 @@ use crate::mail::{Mailbox, ShardMail};
 use crate::os::aligned::{AlignedMemory, open_direct, sync_dir};
 use crate::os::channel;
 use crate::os::retry::patiently;
-use hutong_core::journal::page::align_up;
+use hutong_core::journal::buffer::align_up;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::boundary::ages::AgeNotes;
 use hutong_core::shard::input::IoFailure;
-use hutong_core::shard::log::marker::is_marker;
-use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, YOUNG_STEP_BYTES_MAX};
+use hutong_core::shard::log::in_progress::is_in_progress_file;
+use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, SMALL_JOURNAL_STEP_BYTES_MAX};
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// A larger part of a segment gets no zeros, since its journal may wait for it.
-const ZEROED_PART_BYTES_MAX: u64 = YOUNG_STEP_BYTES_MAX + SEGMENT_PART_BYTES_MAX;
+const ZEROED_PART_BYTES_MAX: u64 = SMALL_JOURNAL_STEP_BYTES_MAX + SEGMENT_PART_BYTES_MAX;
 
 /// A job for a helper thread. The answer goes to the mailbox that was sent with it.
 #[derive(Debug)]
@@ -185,13 +185,14 @@ fn start_thread(
     let data_dir = data_dir.to_path_buf();
     std::thread::Builder::new().name(name.to_string()).spawn(move || {
         while let Ok(Request { job, answer_to }) = jobs.wait(None) {
-            let may_remove_spare = matches!(job, FileJob::Remove { .. } | FileJob::Shrink { .. });
+            let may_remove_recycled =
+                matches!(job, FileJob::Remove { .. } | FileJob::Shrink { .. });
             if let Some(answer) = run(&data_dir, ring, &mut zeros, &erasing, job) {
                 // A shard that has stopped needs no answers.
                 let _ = answer_to.unbounded_send(answer);
             }
-            if may_remove_spare {
-                dense.note_removed_spare();
+            if may_remove_recycled {
+                dense.note_removed_recycled();
             }
         }
     })?;
@@ -290,7 +291,7 @@ fn make_segment(
     mut make: impl FnMut(&Path) -> io::Result<()>,
 ) -> Option<ShardMail> {
     let path = segment_path(data_dir, group, segment);
-    let made = before_spares(data_dir, || make(&path));
+    let made = with_room_of_recycled(data_dir, || make(&path));
     let result = made.map_err(|error| failure("make", &path, &error));
     Some(ShardMail::SegmentCreated { group, segment, result })
 }
@@ -304,9 +305,12 @@ fn warn_if_failed(job: impl Display, result: Result<(), impl Display>) -> Option
 }
 
 /// Calls `make`. If the disk is full, deletes the spare segments and calls `make` once more.
-fn before_spares(data_dir: &Path, mut make: impl FnMut() -> io::Result<()>) -> io::Result<()> {
+fn with_room_of_recycled(
+    data_dir: &Path,
+    mut make: impl FnMut() -> io::Result<()>,
+) -> io::Result<()> {
     match patiently(&mut make) {
-        Err(error) if is_full(&error) && disk_room::remove_spares(data_dir) => patiently(make),
+        Err(error) if is_full(&error) && disk_room::remove_recycled(data_dir) => patiently(make),
         made => made,
     }
 }
@@ -314,8 +318,11 @@ fn before_spares(data_dir: &Path, mut make: impl FnMut() -> io::Result<()>) -> i
 fn write_checkpoint(data_dir: &Path, group: RaftGroupId, bytes: &[u8]) -> Result<(), IoFailure> {
     let dir = group_dir(data_dir, group);
     let path = dir.join("checkpoint");
-    let written = match before_spares(data_dir, || replace_file(&dir, "checkpoint", bytes)) {
-        Err(full) if is_full(&full) && is_marker(bytes) => overwrite(&path, bytes).or(Err(full)),
+    let written = match with_room_of_recycled(data_dir, || replace_file(&dir, "checkpoint", bytes))
+    {
+        Err(full) if is_full(&full) && is_in_progress_file(bytes) => {
+            overwrite(&path, bytes).or(Err(full))
+        }
         written => written,
     };
     written.map_err(|error| failure("write", &path, &error))
@@ -323,14 +330,14 @@ fn write_checkpoint(data_dir: &Path, group: RaftGroupId, bytes: &[u8]) -> Result
 
 /// Writes a marker over a checkpoint, which needs no disk space. The marker lies in one sector, so
 /// a crash leaves either of the two. A file with another name may be a backup's, and isn't changed.
-fn overwrite(path: &Path, marker: &[u8]) -> io::Result<()> {
+fn overwrite(path: &Path, in_progress_file: &[u8]) -> io::Result<()> {
     let file = File::options().write(true).open(path)?;
     if file.metadata()?.nlink() > 1 {
         return Err(Errno::EMLINK.into());
     }
-    file.write_all_at(marker, 0)?;
+    file.write_all_at(in_progress_file, 0)?;
     file.sync_data()?;
-    file.set_len(marker.len() as u64)
+    file.set_len(in_progress_file.len() as u64)
 }
 
 /// Makes a file of the full size at `path`. It has the header, and then zeros or the old content of
@@ -347,7 +354,7 @@ fn create_segment(
     let data_dir = dir.parent().unwrap_or(dir);
     let segment_bytes = ring.segment_bytes;
     let spare = match disk_room::may_reuse(data_dir, ring) {
-        true => take_spare(path, &half_made, segment_bytes)?,
+        true => take_recycled(path, &half_made, segment_bytes)?,
         false => None,
     };
     let made = match spare {
@@ -406,7 +413,7 @@ fn shrink_segment(path: &Path, bytes: u64) -> io::Result<()> {
     }
     // Space that stays does no harm to the journal.
     let freed = if bytes > 0 { disk_room::deallocate(path, bytes) } else { Ok(()) };
-    let freed = freed.and(discard_spares(dir));
+    let freed = freed.and(discard_recycled(dir));
     warn_if_failed(format_args!("free unused space in {}", dir.display()), freed);
     Ok(())
 }
@@ -437,7 +444,7 @@ fn write_header(file: &File, header: &[u8]) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::data_dir::{is_removed, names_in};
-    use crate::disk::spares::{SPARES_MIN, spares};
+    use crate::disk::recycled::{RECYCLED_SEGMENTS_MIN, recycled_segments};
     use hutong_testkit::TempDir;
 
     const GROUP: RaftGroupId = RaftGroupId(0);
@@ -462,22 +469,23 @@ mod tests {
     #[test]
     fn a_file_is_made_again_after_an_interruption_but_not_after_a_failure() {
         let mut errors = [Errno::EINTR, Errno::EAGAIN, Errno::EIO].into_iter();
-        let made = before_spares(Path::new("/dev/null"), || Err(errors.next().unwrap().into()));
+        let made =
+            with_room_of_recycled(Path::new("/dev/null"), || Err(errors.next().unwrap().into()));
         assert_eq!(made.unwrap_err().raw_os_error(), Some(Errno::EIO as i32));
     }
 
     #[test]
-    fn a_marker_takes_the_place_of_a_checkpoint_unless_that_has_another_name() {
+    fn an_in_progress_file_takes_the_place_of_a_checkpoint_unless_that_has_another_name() {
         let dir = new_dir();
         let (path, link) = (dir.join("checkpoint"), dir.join("backup"));
-        let marker = hutong_core::shard::log::marker::marker(GROUP, None);
+        let in_progress_file = hutong_core::shard::log::in_progress::in_progress_file(GROUP, None);
         fs::write(&path, [7; 9000]).unwrap();
         fs::hard_link(&path, &link).unwrap();
-        assert!(overwrite(&path, &marker).is_err());
+        assert!(overwrite(&path, &in_progress_file).is_err());
         assert_eq!(fs::read(&link).unwrap(), [7; 9000]);
         fs::remove_file(&link).unwrap();
-        overwrite(&path, &marker).unwrap();
-        assert_eq!(fs::read(&path).unwrap(), marker);
+        overwrite(&path, &in_progress_file).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), in_progress_file);
     }
 
     fn calm() -> Zeros {
@@ -500,14 +508,17 @@ mod tests {
         // Spare files with the same or a higher number may hold entries with the same positions.
         create(&dir, 0, b"first", &mut calm());
         assert!(fs::read(path(0)).unwrap()[5..].iter().all(|byte| *byte == 0));
-        assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len() as u64, SPARES_MIN);
+        assert_eq!(
+            recycled_segments(&group_dir(&dir, GROUP)).unwrap().len() as u64,
+            RECYCLED_SEGMENTS_MIN
+        );
         create(&dir, 9, b"again", &mut calm());
         assert!(fs::read(path(9)).unwrap().starts_with(b"again"));
-        assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len(), 1);
+        assert_eq!(recycled_segments(&group_dir(&dir, GROUP)).unwrap().len(), 1);
     }
 
     #[test]
-    fn zeros_go_into_the_new_part_only_and_a_young_segment_becomes_no_spare() {
+    fn zeros_go_into_the_new_part_only_and_a_small_segment_is_not_recycled() {
         let dir = new_dir();
         let (path, third) = (segment_path(&dir, GROUP, SegmentId(0)), BYTES / 3);
         grow_segment(&path, BYTES, &(0..third), b"header", Some(&mut calm())).unwrap();
@@ -522,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_that_shrinks_keeps_its_entries_and_no_spares() {
+    fn a_journal_that_shrinks_keeps_its_entries_and_no_recycled_segments() {
         let dir = new_dir();
         let path = |number| segment_path(&dir, GROUP, SegmentId(number));
         (0..4).for_each(|number| create(&dir, number, b"header", &mut calm()));
@@ -539,7 +550,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_journal_keeps_more_spares() {
+    fn a_long_journal_keeps_more_recycled_segments() {
         let dir = new_dir();
         for n in 0..32 {
             fs::write(segment_path(&dir, GROUP, SegmentId(n)), []).unwrap();
@@ -548,7 +559,7 @@ mod tests {
             remove(&dir, n);
         }
         // The journal has 27 segments left, and keeps one spare file for every eight.
-        assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len(), 3);
+        assert_eq!(recycled_segments(&group_dir(&dir, GROUP)).unwrap().len(), 3);
     }
 
     #[test]
@@ -566,7 +577,7 @@ mod tests {
                 remove_segment(&dir, ring, group, n).unwrap();
             }
         };
-        let kept = |group| spares(&group_dir(&dir, group)).unwrap().len();
+        let kept = |group| recycled_segments(&group_dir(&dir, group)).unwrap().len();
         fill_and_trim(RaftGroupId(1), 12);
         assert_eq!(kept(RaftGroupId(1)), 6);
         fill_and_trim(GROUP, 9);

@@ -38,7 +38,7 @@ pub struct DirSource {
     buffers: Vec<AlignedMemory>,
     /// Whether the last read was of a journal's first segment, whose space is only partly
     /// allocated.
-    is_young: bool,
+    is_small: bool,
     has_bad_sectors: bool,
 }
 
@@ -57,7 +57,7 @@ impl DirSource {
             data_dir: data_dir.to_path_buf(),
             open: None,
             buffers: Vec::new(),
-            is_young: false,
+            is_small: false,
             has_bad_sectors: false,
         }
     }
@@ -112,7 +112,7 @@ impl SegmentSource for DirSource {
     ) -> Result<(), String> {
         let path = segment_path(&self.data_dir, group, segment);
         if !self.is_open(&path) {
-            self.is_young = segment == SegmentId(0) && disk_room::allocated(&path).is_some();
+            self.is_small = segment == SegmentId(0) && disk_room::allocated(&path).is_some();
         }
         self.read_file(&path, at, into)
     }
@@ -143,7 +143,7 @@ impl SegmentSource for DirSource {
     /// How many bytes recovery reads at a time. A journal that is still in its first segment has
     /// little to read, and large buffers would be most of its shard's memory.
     fn window_bytes(&self) -> u64 {
-        (if self.is_young { PIECE_BYTES } else { PIECES_MAX * PIECE_BYTES }) as u64
+        (if self.is_small { PIECE_BYTES } else { PIECES_MAX * PIECE_BYTES }) as u64
     }
 
     fn read_dense(

@@ -17,7 +17,7 @@ use crate::disk::journal_files::{Durability, FileKey, Use};
 use crate::disk::segment_files::FileJob;
 use crate::os::direct_file::DirectFile;
 use crate::os::executor::spawn_local;
-use hutong_core::journal::page::Page;
+use hutong_core::journal::buffer::Buffer;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId, WriteId};
@@ -53,15 +53,15 @@ pub fn write_journal(
     write: WriteId,
     segment: SegmentId,
     at: u64,
-    page: Page,
+    buffer: Buffer,
 ) {
     let io = io.clone();
     let removals = io.files.removals();
     spawn_local(async move {
         let began = io.clock.time();
         let key = FileKey::Segment(group, segment);
-        io.counters.journal_write_sizes.record(page.bytes().len());
-        match write_page(&io, key, at, page).await {
+        io.counters.journal_write_sizes.record(buffer.bytes().len());
+        match write_buffer(&io, key, at, buffer).await {
             // A segment that has lost its name is an error, unless the shard itself has removed a
             // file while the write was under way.
             Ok(file)
@@ -90,11 +90,11 @@ fn replaced(path: &Path) -> IoFailure {
 }
 
 /// Begins a vote write. `Input::VoteWritten` follows.
-pub fn write_vote(io: &Rc<ShardIo>, group: RaftGroupId, at: u64, page: Page) {
+pub fn write_vote(io: &Rc<ShardIo>, group: RaftGroupId, at: u64, buffer: Buffer) {
     let io = io.clone();
     spawn_local(async move {
-        let vote = VoteFile::of_copy(page.bytes());
-        let written = write_page(&io, FileKey::Vote(group), at, page).await;
+        let vote = VoteFile::of_copy(buffer.bytes());
+        let written = write_buffer(&io, FileKey::Vote(group), at, buffer).await;
         let result = written.map(|_| ());
         if result.is_ok()
             && let Some(vote) = vote
@@ -106,17 +106,17 @@ pub fn write_vote(io: &Rc<ShardIo>, group: RaftGroupId, at: u64, page: Page) {
     .detach();
 }
 
-async fn write_page(
+async fn write_buffer(
     io: &ShardIo,
     key: FileKey,
     at: u64,
-    page: Page,
+    buffer: Buffer,
 ) -> Result<Rc<DirectFile>, IoFailure> {
     let file = io.files.get(key, Use::Write).await?;
-    let bytes = page.bytes().len();
+    let bytes = buffer.bytes().len();
     io.counters.journal_writes.up();
     io.counters.journal_written_bytes.add(bytes as u64);
-    match file.write_at(page.into_buffer(), at).await {
+    match file.write_at(buffer.into_buffer(), at).await {
         Ok(written) if written == bytes => Ok(file),
         Ok(written) => Err(IoFailure::Failed(format!(
             "the disk took {written} of {bytes} bytes at byte {at} of {key:?}"

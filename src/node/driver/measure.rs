@@ -9,7 +9,7 @@ use super::tests::EchoShard;
 use crate::disk::journal_files::Durability;
 use crate::os::executor::{let_io_in, start_executor};
 use crate::os::host::pin_thread;
-use hutong_core::journal::page::Page;
+use hutong_core::journal::buffer::Buffer;
 use hutong_testkit::with_length;
 
 fn pin(cpu: usize) {
@@ -200,7 +200,7 @@ fn measure_a_round_to_the_kernel() {
 
 #[test]
 #[ignore = "a measurement"]
-fn measure_pages() {
+fn measure_buffers() {
     crate::os::host::keep_large_blocks();
     start_executor("measure", Some(0), || async {
         for bytes in [4096, 16 << 10, 64 << 10, 256 << 10, 1 << 20] {
@@ -208,7 +208,7 @@ fn measure_pages() {
                 let began = Instant::now();
                 let mut live = std::collections::VecDeque::new();
                 for _ in 0..rounds {
-                    live.push_back(Page::build(bytes, |memory| {
+                    live.push_back(Buffer::build(bytes, |memory| {
                         // Touch each page of memory, as a writer would.
                         memory.iter_mut().step_by(4096).for_each(|byte| *byte = 1);
                     }));
@@ -221,7 +221,7 @@ fn measure_pages() {
             build(200);
             println!("a page of {bytes} takes {:?}", build(2000));
         }
-        assert_eq!(Page::build(4096, |memory| memory.fill(1)).bytes().len(), 4096);
+        assert_eq!(Buffer::build(4096, |memory| memory.fill(1)).bytes().len(), 4096);
     })
     .unwrap()
     .join()

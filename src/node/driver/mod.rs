@@ -196,9 +196,9 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
         }
         Output::Audit(event) => io.access.borrow().audit(event),
         Output::Dial { connection, host, port } => dial(io, connection, host, port),
-        Output::WriteJournal { group, write, segment, at, page } => {
-            io.helper.note_write(group, segment, at, page.bytes().len());
-            write_journal(io, group, write, segment, at, page);
+        Output::WriteJournal { group, write, segment, at, buffer } => {
+            io.helper.note_write(group, segment, at, buffer.bytes().len());
+            write_journal(io, group, write, segment, at, buffer);
         }
         Output::ReadJournal { group, read, segment, at, bytes, user } => {
             read_journal(io, group, read, segment, at, bytes, user);
@@ -219,8 +219,8 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
                 schemas.perform(*output, io.mailbox());
             }
         }
-        Output::HurryJob { group, lane } => io.helper.dense.hurry(group, lane),
-        Output::WriteVote { group, at, page } => write_vote(io, group, at, page),
+        Output::HurryJob { group, job_slot } => io.helper.dense.hurry(group, job_slot),
+        Output::WriteVote { group, at, buffer } => write_vote(io, group, at, buffer),
         Output::CreateSegment { group, segment, header } => {
             // After a truncation, an older file with this name may still be open.
             io.files.forget(FileKey::Segment(group, segment));

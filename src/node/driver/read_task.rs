@@ -13,7 +13,7 @@ use crate::disk::failure::is_bad_sector;
 use crate::disk::journal_files::{FileKey, Use};
 use crate::net::frames::{Budget, Reservation};
 use crate::os::executor::{sleep, spawn_local};
-use hutong_core::journal::page::Page;
+use hutong_core::journal::buffer::Buffer;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, ReadId, SegmentId};
@@ -53,13 +53,13 @@ impl ReadGate {
 /// The memory that unread responses hold. A response that refers to a few bytes of a page keeps the
 /// whole page in memory.
 fn unread_bytes(io: &ShardIo) -> usize {
-    let mut pages = FxHashMap::default();
+    let mut buffers = FxHashMap::default();
     for connection in io.connections.borrow().values() {
-        connection.unread_pages(|page| {
-            pages.insert(page.bytes().as_ptr(), page.bytes().len());
+        connection.unread_buffers(|buffer| {
+            buffers.insert(buffer.bytes().as_ptr(), buffer.bytes().len());
         });
     }
-    pages.values().sum()
+    buffers.values().sum()
 }
 
 /// Begins to read from a journal's segment. `Input::JournalRead` follows.
@@ -75,7 +75,7 @@ pub fn read_journal(
     io.counters.journal_reads.up();
     let io = io.clone();
     spawn_local(async move {
-        let result = read_page(&io, user, FileKey::Segment(group, segment), at, bytes).await;
+        let result = read_buffer(&io, user, FileKey::Segment(group, segment), at, bytes).await;
         io.inbox.push(Input::JournalRead { group, read, result });
     })
     .detach();
@@ -93,19 +93,19 @@ pub fn read_dense(
     let io = io.clone();
     spawn_local(async move {
         let result =
-            read_page(&io, DiskUser::Readers, FileKey::Dense(group, file), at, bytes).await;
+            read_buffer(&io, DiskUser::Readers, FileKey::Dense(group, file), at, bytes).await;
         io.inbox.push(Input::DenseRead { read, result });
     })
     .detach();
 }
 
-async fn read_page(
+async fn read_buffer(
     io: &ShardIo,
     user: DiskUser,
     key: FileKey,
     at: u64,
     bytes: usize,
-) -> Result<Page, IoFailure> {
+) -> Result<Buffer, IoFailure> {
     // The file is opened before the read waits for its turn, since the file may be removed
     // meanwhile.
     let file = io.files.get(key, Use::Read).await?;
@@ -114,7 +114,7 @@ async fn read_page(
         _ => None,
     };
     match io.reads[user as usize].read(&file, at, bytes).await {
-        Ok(read) if read.bytes().len() == bytes => Ok(Page::from(read)),
+        Ok(read) if read.bytes().len() == bytes => Ok(Buffer::from(read)),
         Ok(read) => Err(IoFailure::Failed(format!(
             "the disk gave {} of {bytes} bytes at byte {at} of {key:?}",
             read.bytes().len()

@@ -281,12 +281,12 @@ impl ShardIo {
                     let _ = reply.try_send(shard.ends(group, from));
                 }
                 Question::Bucket(reply) => _ = reply.try_send(shard.bucket_facts()),
-                Question::Backup(visit, reply) => _ = reply.try_send(shard.tell_backup(&visit)),
+                Question::Backup(call, reply) => _ = reply.try_send(shard.tell_backup(&call)),
                 Question::Readiness(reply) => {
                     let _ = reply.try_send(shard.readiness());
                 }
-                Question::Pulse(reply) if !reply.is_disconnected() => {
-                    let _ = reply.try_send(shard.pulse());
+                Question::Stats(reply) if !reply.is_disconnected() => {
+                    let _ = reply.try_send(shard.stats());
                 }
                 Question::Surroundings(reply) => {
                     let _ = reply.try_send(shard.surroundings());

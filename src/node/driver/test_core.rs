@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Core;
-use hutong_core::journal::page::{Page, align_up};
+use hutong_core::journal::buffer::{Buffer, align_up};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::{Output, ResponseSlice};
 use hutong_protocol::limits::JOURNAL_WRITES_IN_FLIGHT_MAX;
@@ -103,8 +103,8 @@ impl EchoCore {
             }
             b"!vote" => {
                 self.readers.push_back(connection);
-                let page = Page::build(4096, |bytes| bytes.fill(7));
-                self.outputs.push_back(Output::WriteVote { group: GROUP, at: 4096, page });
+                let buffer = Buffer::build(4096, |bytes| bytes.fill(7));
+                self.outputs.push_back(Output::WriteVote { group: GROUP, at: 4096, buffer });
             }
             b"!again" => {
                 let (group, segment) = (GROUP, self.segment);
@@ -163,24 +163,30 @@ impl EchoCore {
                 bytes += frames.len();
                 echoes.extend(self.waiting.pop_front());
             }
-            let page = Page::build(align_up(bytes), |page| {
+            let buffer = Buffer::build(align_up(bytes), |buffer| {
                 let mut at = 0;
                 for Echo { frames, .. } in &echoes {
-                    page[at..at + frames.len()].copy_from_slice(frames);
+                    buffer[at..at + frames.len()].copy_from_slice(frames);
                     at += frames.len();
                 }
-                page[at..].fill(0);
+                buffer[at..].fill(0);
             });
-            if self.at + page.bytes().len() as u64 > self.segment_bytes {
+            if self.at + buffer.bytes().len() as u64 > self.segment_bytes {
                 self.at = 4096;
             }
             self.writes += 1;
             let write = WriteId { purpose: WriteFor::Append, number: self.writes };
             let at = self.at;
-            self.at += page.bytes().len() as u64;
+            self.at += buffer.bytes().len() as u64;
             self.in_flight.push_back(PendingWrite { id: write, is_done: false, echoes });
             let segment = self.segment;
-            self.outputs.push_back(Output::WriteJournal { group: GROUP, write, segment, at, page });
+            self.outputs.push_back(Output::WriteJournal {
+                group: GROUP,
+                write,
+                segment,
+                at,
+                buffer,
+            });
         }
     }
 }
@@ -209,9 +215,9 @@ impl Core for EchoCore {
                 }
             }
             Input::JournalRead { result, .. } => {
-                let page = result.expect("the disk gives it");
+                let buffer = result.expect("the disk gives it");
                 if let Some(connection) = self.readers.pop_front() {
-                    let parts = vec![ResponseSlice::Page { page, start: 0, end: 10 }];
+                    let parts = vec![ResponseSlice::Buffer { buffer, start: 0, end: 10 }];
                     self.outputs.push_back(Output::Respond { connection, parts });
                 }
             }

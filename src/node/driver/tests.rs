@@ -24,7 +24,7 @@ use crate::os::channel;
 use crate::os::clock::Clock;
 use crate::os::executor::{spawn_local, start_executor};
 use hutong_core::shard::NodeAddress;
-use hutong_core::shard::peers::visit::Formation;
+use hutong_core::shard::peers::admin_call::Formation;
 use hutong_protocol::limits::{FRAME_BYTES_MAX, MemorySizes};
 use hutong_protocol::model::ids::{ListenerId, NodeId, RaftGroupId, ShardId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -64,7 +64,7 @@ impl EchoShard {
         let timings = Timings::parse(timings).unwrap();
         let dir = TempDir::default();
         let (mail, receiver) = channel::unbounded();
-        let (news, milestones) = flume::unbounded();
+        let (sender, milestones) = flume::unbounded();
         let (told_address, address) = flume::bounded(1);
         let (mailbox, at) = (mail.clone(), dir.to_path_buf());
         start_executor("echo", Some(0), move || async move {
@@ -87,7 +87,7 @@ impl EchoShard {
                 if matches!(milestone, Milestone::Ready) {
                     accept_clients(&listener_io, ListenerId::default(), sockets.take().unwrap());
                 }
-                news.send(milestone).unwrap();
+                sender.send(milestone).unwrap();
             })
             .await;
         })

@@ -150,7 +150,7 @@ pub fn page(
             page.number(families::PARTITION_MOVES, [], report.core.partition_moves);
         }
         page.number(families::OUT_OF_DATE, [&shard], report.core.is_out_of_date);
-        page.number(families::EVIDENCE_WAIT, [&shard], report.core.evidence_wait.as_secs());
+        page.number(families::PROOF_WAIT, [&shard], report.core.proof_wait.as_secs());
         security::of_shard(&mut page, &shard, report);
         if facts.bucket.is_some() || report.core.bucket_problems > 0 {
             page.number(families::BUCKET_PROBLEMS, [&shard], report.core.bucket_problems);
@@ -313,7 +313,7 @@ fn of_group(page: &mut Page, shard: &str, group: &GroupNumbers) {
         page.number(families::SNAPSHOTS, [shard, &id, direction], count);
         page.number(families::SNAPSHOT_BYTES, [shard, &id, direction], bytes);
     }
-    page.number(families::FILLING, labels, u64::from(group.filling));
+    page.number(families::INSTALLING, labels, u64::from(group.is_installing));
     page.number(families::DISK_FULL, labels, group.disk_full);
     page.number(families::DISK_HANGS, labels, group.disk_hangs);
     page.number(families::DAMAGED_MESSAGES, labels, group.damaged_messages);

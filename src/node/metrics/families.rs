@@ -206,7 +206,7 @@ families! {
         "Whether this node has a connection to that other node of its cluster."
     OUT_OF_DATE "hutong_out_of_date" Gauge ["shard"]
         "Whether it serves no clients, since it lacks changes of topics, settings or users."
-    EVIDENCE_WAIT "hutong_deletions_wait_time_seconds" Gauge ["shard"]
+    PROOF_WAIT "hutong_deletions_wait_time_seconds" Gauge ["shard"]
         "How long deletions have waited for a majority to confirm the settings and the clock."
     PEERS "hutong_peers_connected" Gauge ["shard"]
         "Shards of other nodes that this one has a connection to."
@@ -244,7 +244,7 @@ families! {
         "Snapshots that brought up a replica which lacked what was trimmed, sent and received."
     SNAPSHOT_BYTES "hutong_group_snapshot_bytes_total" Counter ["shard", "group", "direction"]
         "Bytes of such snapshots, sent and received, those that were not finished included."
-    FILLING "hutong_group_filling" Gauge ["shard", "group"]
+    INSTALLING "hutong_group_filling" Gauge ["shard", "group"]
         "Whether this node's replica is being brought up by a snapshot, and takes no part yet."
     DISK_FULL "hutong_group_disk_full" Gauge ["shard", "group"]
         "Whether the Raft group's records are refused, or would be from here, as disks are full."

@@ -11,7 +11,7 @@ use super::ask;
 use crate::mail::{Mailbox, Question};
 use crate::net::node_connection::NodeConnection;
 use hutong_core::shard::boundary::ends::{EndsPart, PartitionEnds};
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_core::shard::report::lag::{OffsetsFrom, OffsetsPart};
 use hutong_protocol::limits::METRICS_OFFSETS_MAX;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, shard_of_group};
@@ -172,8 +172,8 @@ fn ask_node(
     for group in groups {
         let mut from = Some(0);
         while let Some(slot) = from {
-            let question = Visit::Ends { group: *group, from: slot };
-            let part = EndsPart::decode(&connection.visit(question)?.map_err(Error::msg)?)?;
+            let question = AdminCall::Ends { group: *group, from: slot };
+            let part = EndsPart::decode(&connection.admin_call(question)?.map_err(Error::msg)?)?;
             from = part.next;
             // The caller may already have given up.
             tell.send(part.ends)?;

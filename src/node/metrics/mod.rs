@@ -5,7 +5,7 @@
 //! that doesn't answer in time is reported as not up. [`families`] is the list of all metrics, and
 //! [`collect`] fills in their values. [`lag`] finds out about consumer groups, and `queues` about
 //! share groups. [`text`] and [`json`] are the two output formats, and [`crate::http`] is the
-//! server. [`pulses`] collects a few numbers of all nodes for the web UI, and `rules` asks the
+//! server. [`node_stats`] collects a few numbers of all nodes for the web UI, and `rules` asks the
 //! catalog for records over HTTP.
 
 use std::net::{SocketAddr, TcpListener};
@@ -32,7 +32,7 @@ pub mod collect;
 pub mod families;
 pub mod json;
 pub mod lag;
-pub mod pulses;
+pub mod node_stats;
 mod queues;
 mod ready;
 mod rules;

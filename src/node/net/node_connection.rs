@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 
 use crate::os::program;
-use hutong_core::shard::peers::hello::{Hello, VISITOR, hello_answer};
+use hutong_core::shard::peers::admin_call::{self, AdminCall};
+use hutong_core::shard::peers::hello::{ADMIN_CLIENT, Hello, hello_answer};
 use hutong_core::shard::peers::refusal::Refusal;
-use hutong_core::shard::peers::visit::{self, Visit};
 use hutong_core::shard::peers::wire::Request;
 use hutong_protocol::duplex::{self, Frames, Kind, Outstanding};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
@@ -49,7 +49,7 @@ impl NodeConnection {
         cluster_id: &str,
         timeout: Duration,
     ) -> Result<NodeConnection> {
-        let own = Hello::of_visitor(cluster_id);
+        let own = Hello::of_admin_client(cluster_id);
         NodeConnection::greet_by(dialer, host, port, own, timeout)?.map_err(|refusal| {
             let address = format!("{host}:{port}");
             let why = refusal.of_old_release(&address);
@@ -69,7 +69,7 @@ impl NodeConnection {
         mut own: Hello,
         timeout: Duration,
     ) -> Result<std::result::Result<NodeConnection, Refusal>> {
-        if own.node == VISITOR {
+        if own.node == ADMIN_CLIENT {
             own.release = program::name().into();
         }
         let address = format!("{host}:{port}");
@@ -97,8 +97,8 @@ impl NodeConnection {
     ///
     /// # Errors
     /// A message that names the address, if no valid answer arrives in time.
-    pub fn visit(&mut self, visit: Visit) -> Result<std::result::Result<Vec<u8>, String>> {
-        let (address, question) = (self.address.clone(), Request::Visit(visit));
+    pub fn admin_call(&mut self, call: AdminCall) -> Result<std::result::Result<Vec<u8>, String>> {
+        let (address, question) = (self.address.clone(), Request::AdminCall(call));
         let answer = self.ask(&question).map_err(|error| match is_timeout(&error) {
             true => anyhow!(
                 "{address} didn't answer in time. What was asked for may be done all the same: \
@@ -106,7 +106,8 @@ impl NodeConnection {
             ),
             false => error,
         })?;
-        let answer = visit::answer(&answer).with_context(|| format!("{address} says nonsense"))?;
+        let answer =
+            admin_call::answer(&answer).with_context(|| format!("{address} says nonsense"))?;
         Ok(answer.map(<[u8]>::to_vec))
     }
 

@@ -24,8 +24,8 @@ use crate::data_dir::{group_dir, names_in, segment_of_name};
 use crate::disk::segment_source::DirSource;
 use hutong_core::shard::ShardConfig;
 use hutong_core::shard::peers::handshake::own_hello;
-use hutong_core::shard::peers::hello::{Hello, VISITOR, put_hello_answer};
-use hutong_core::shard::peers::refusal::refusal_of_visitor;
+use hutong_core::shard::peers::hello::{ADMIN_CLIENT, Hello, put_hello_answer};
+use hutong_core::shard::peers::refusal::refusal_of_admin_client;
 use hutong_core::shard::peers::repair_wire::{
     JournalQuestion, NoSums, NotHeld, Sums, put_held, put_sums,
 };
@@ -149,8 +149,8 @@ fn answer_all(socket: TcpStream, id: ListenerId, shared: &Shared) -> Result<()> 
         let frame = frame.filter(|frame| frame.kind == Kind::Request).context("no request")?;
         let mut payload = Vec::new();
         match Request::decode(frame.payload)? {
-            Request::Hello(hello) if hello.node == VISITOR => {
-                let answer = match refusal_of_visitor(&shared.hello, &hello) {
+            Request::Hello(hello) if hello.node == ADMIN_CLIENT => {
+                let answer = match refusal_of_admin_client(&shared.hello, &hello) {
                     Some(why) => Err(why.into()),
                     None => Ok(shared.hello.clone()),
                 };

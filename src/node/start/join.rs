@@ -8,7 +8,7 @@ use anyhow::{Error, Result, bail};
 use crate::config::Config;
 use crate::net::node_connection::NodeConnection;
 use hutong_core::shard::NodeAddress;
-use hutong_core::shard::peers::visit::{Formation, Joining, Visit};
+use hutong_core::shard::peers::admin_call::{AdminCall, Formation, Joining};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_tls::NodeTls;
 
@@ -28,14 +28,15 @@ pub(crate) fn ask_to_join(
     is_stopped: impl Fn() -> bool,
 ) -> Result<(Formation, Vec<NodeAddress>)> {
     let cluster_id = config.cluster_id.clone().unwrap_or_default();
-    let question = Visit::Join { cluster_id, node: config.node_id, level: FeatureLevel::NEWEST };
+    let question =
+        AdminCall::Join { cluster_id, node: config.node_id, level: FeatureLevel::NEWEST };
     let mut said = String::new();
     loop {
         let mut heard = Vec::new();
         for peer in config.peers.iter().filter(|peer| peer.node != config.node_id) {
             let ask = |mut node: NodeConnection| {
                 node.hello.levels.current.check_floor().map_err(Error::msg)?;
-                node.visit(question.clone())
+                node.admin_call(question.clone())
             };
             let node = NodeConnection::open_by(&tls.dialer(), &peer.host, peer.port, "", TIMEOUT);
             match node.and_then(ask) {

@@ -19,7 +19,7 @@ use super::{founding, join, journals_in_use};
 use crate::access::{self, NodeSecurity, exposure};
 use crate::backup::first_start::check_first_start;
 use crate::bucket::link::NodeBucket;
-use crate::bucket::upkeep;
+use crate::bucket::maintenance;
 use crate::cache::{self, CacheBounds, ShardCache};
 use crate::config::listeners::Listener;
 use crate::config::peers::Peer;
@@ -66,7 +66,7 @@ const RING_SEGMENTS: u64 = 5;
 const SIGNAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// The events for which the main thread waits.
-enum News {
+enum MainEvent {
     Shard(ShardId, Milestone),
     Signal(Signal),
 }
@@ -91,7 +91,7 @@ struct ShardStart {
     bucket: Option<NodeBucket>,
     schemas: Schemas,
     security: NodeSecurity,
-    news: flume::Sender<News>,
+    events: flume::Sender<MainEvent>,
     /// This channel is disconnected when the node must stop. It ends the repairs of a shard that
     /// isn't open yet.
     running: flume::Receiver<Infallible>,
@@ -136,8 +136,8 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     // directory behind.
     let security = NodeSecurity::start(&with_stored_shards(&asked))?;
     let bucket = NodeBucket::open(&asked, lacks_facts)?;
-    let (news, inbox) = flume::unbounded();
-    start_signals(signals, news.clone(), security.clone())?;
+    let (events, inbox) = flume::unbounded();
+    start_signals(signals, events.clone(), security.clone())?;
     let keep_waiting = || {
         tell_started();
         inbox.is_empty()
@@ -179,8 +179,9 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     exposure::report(&security.exposure, dir.path());
     let (running, until_dropped) = flume::bounded(0);
     let links = (&security, bucket);
-    let facts = start_shards(config, dir, bound_sockets, durability, links, &news, &until_dropped)?;
-    upkeep::start(&facts, config)?;
+    let facts =
+        start_shards(config, dir, bound_sockets, durability, links, &events, &until_dropped)?;
+    maintenance::start(&facts, config)?;
     let mailboxes = facts.shards.clone();
     if let Some((listener, address)) = metrics {
         metrics::start(listener, facts.clone())?;
@@ -341,7 +342,7 @@ fn start_shards(
     bound_sockets: Vec<BoundSockets>,
     durability: Durability,
     (security, bucket): (&NodeSecurity, Option<NodeBucket>),
-    news: &flume::Sender<News>,
+    events: &flume::Sender<MainEvent>,
     running: &flume::Receiver<Infallible>,
 ) -> Result<NodeFacts> {
     let helper = FileHelper::start(dir.path(), ring_of(config, dir), config.disk_limits)
@@ -381,7 +382,7 @@ fn start_shards(
             bucket: bucket.clone(),
             schemas: schemas.clone(),
             security: security.clone(),
-            news: news.clone(),
+            events: events.clone(),
             running: running.clone(),
         };
         start_shard(&config.cpus, start)?;
@@ -417,10 +418,10 @@ async fn run_shard(mut start: ShardStart) {
         Err(reason) => (None, Milestone::Fatal(reason)),
     };
     let Some(core) = core else {
-        let _ = start.news.send(News::Shard(shard, end));
+        let _ = start.events.send(MainEvent::Shard(shard, end));
         return futures_lite::future::pending().await;
     };
-    let news = start.news;
+    let events = start.events;
     let io = ShardIo::new(
         shard,
         start.clock,
@@ -445,7 +446,7 @@ async fn run_shard(mut start: ShardStart) {
         }
     }
     drive(io, core, move |milestone| {
-        let _ = news.send(News::Shard(shard, milestone));
+        let _ = events.send(MainEvent::Shard(shard, milestone));
     })
     .await;
     futures_lite::future::pending().await
@@ -505,7 +506,7 @@ fn shard_config(
         first_settings: config.first_settings.clone(),
         producer_epoch_max: PRODUCER_EPOCH_MAX,
         compaction_keys: config.settling.compaction_keys,
-        step_items: hutong_protocol::limits::STEP_ITEMS,
+        slice_items: hutong_protocol::limits::SLICE_ITEMS,
         bucket: if config.bucket.is_some() { BucketState::Unproven } else { BucketState::None },
         scrub_bytes_per_second: config.scrub_bytes_per_second.div_ceil(u64::from(config.shards)),
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
@@ -535,7 +536,7 @@ fn groups_of(config: &Config, dir: &DataDir, shard: ShardId) -> Result<Vec<Group
 /// stop when a signal comes.
 fn wait(
     config: &Config,
-    inbox: &flume::Receiver<News>,
+    inbox: &flume::Receiver<MainEvent>,
     mailboxes: &[Mailbox],
     first: SocketAddr,
     until_stop: flume::Sender<Infallible>,
@@ -545,10 +546,10 @@ fn wait(
     let mut running = mailboxes.len();
     let mut stop_by: Option<Instant> = None;
     while running > 0 {
-        let news = match stop_by {
+        let event = match stop_by {
             None => inbox.recv().map_err(|_| anyhow!("all threads are gone"))?,
             Some(by) => match inbox.recv_deadline(by) {
-                Ok(news) => news,
+                Ok(event) => event,
                 Err(_) => bail!(
                     "{running} of {} shards were not done within {STOP_TIMEOUT:?}; what was \
                      acknowledged is on disk, unless its acks asked for less",
@@ -556,23 +557,23 @@ fn wait(
                 ),
             },
         };
-        match news {
-            News::Shard(_, Milestone::Ready) => {
+        match event {
+            MainEvent::Shard(_, Milestone::Ready) => {
                 ready += 1;
                 if ready == mailboxes.len() {
                     logging::say(&ready_line(config, first));
                     tell_started();
                 }
             }
-            News::Shard(_, Milestone::Stopped) => running -= 1,
-            News::Shard(shard, Milestone::Fatal(reason)) => bail!("shard {shard}: {reason}"),
-            News::Signal(signal) if stop_by.is_some() => {
+            MainEvent::Shard(_, Milestone::Stopped) => running -= 1,
+            MainEvent::Shard(shard, Milestone::Fatal(reason)) => bail!("shard {shard}: {reason}"),
+            MainEvent::Signal(signal) if stop_by.is_some() => {
                 // Some supervisors send the signal twice, to the process and to its process group.
                 if stop_by.is_some_and(|by| Instant::now() + STOP_TIMEOUT > by + SIGNAL_PAUSE) {
                     bail!("{signal} again: stopped at once");
                 }
             }
-            News::Signal(signal) => {
+            MainEvent::Signal(signal) => {
                 tracing::info!("{signal}: stopping");
                 stop_by = Some(Instant::now() + STOP_TIMEOUT);
                 drop(until_stop.take());
@@ -609,7 +610,11 @@ fn block_signals() -> Result<SigSet> {
     Ok(signals)
 }
 
-fn start_signals(signals: SigSet, news: flume::Sender<News>, security: NodeSecurity) -> Result<()> {
+fn start_signals(
+    signals: SigSet,
+    events: flume::Sender<MainEvent>,
+    security: NodeSecurity,
+) -> Result<()> {
     let had_terminal = std::io::stderr().is_terminal();
     std::thread::Builder::new()
         .name("signals".to_string())
@@ -620,7 +625,7 @@ fn start_signals(signals: SigSet, news: flume::Sender<News>, security: NodeSecur
                 if signal == Signal::SIGHUP && !is_hung_up {
                     security.reload();
                     tracing::info!("SIGHUP: opening certificates, keys and the audit log again");
-                } else if news.send(News::Signal(signal)).is_err() {
+                } else if events.send(MainEvent::Signal(signal)).is_err() {
                     return;
                 }
             }

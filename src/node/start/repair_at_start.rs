@@ -97,7 +97,7 @@ pub fn repair_at_start(
                 Ok(())
             };
             match repair(config, tls, &others, write, &mut damage, &mut source, is_first) {
-                Repaired::Entries(_) | Repaired::CutOff
+                Repaired::Entries(_) | Repaired::Truncated
                     if repaired_position.replace(position) != Some(position) => {}
                 Repaired::Trimmed => {
                     // A snapshot will replace this journal, which may have the last intact copy of
@@ -109,7 +109,7 @@ pub fn repair_at_start(
                 }
                 // No other node had an intact copy of the damaged entry, or writing it didn't help.
                 // Wait before the next attempt.
-                Repaired::Entries(_) | Repaired::CutOff | Repaired::Nothing => {
+                Repaired::Entries(_) | Repaired::Truncated | Repaired::Nothing => {
                     give(config, tls, &others, &ids, &mut source);
                     if running.recv_timeout(PAUSE) == Err(RecvTimeoutError::Disconnected) {
                         return AtStart::Stopping;
@@ -197,13 +197,13 @@ fn repair(
                 );
                 return Repaired::Entries(entries);
             }
-            Ok(Repaired::CutOff) => {
+            Ok(Repaired::Truncated) => {
                 tracing::warn!(
                     "Raft group {group}: cut off a damaged entry at position {position}, and all \
                      behind it: no voter has an intact copy. Their records may have been \
                      acknowledged. Check the disk"
                 );
-                return Repaired::CutOff;
+                return Repaired::Truncated;
             }
             Err(why) if should_log => tracing::warn!("Raft group {group}: from node {node}: {why}"),
             Err(_) => {}

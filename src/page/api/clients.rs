@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use serde_json::{Value, json};
 
 use super::{Form, Problem, Result, Visitor, cut};
-use crate::page::limits::PAGE_ROWS_MAX;
+use crate::page::limits::WEB_UI_ROWS_MAX;
 use hutong_client::clients::{Unlisted, clients, library};
 use hutong_protocol::kafka::client_fields::{Client, Identity, TopicUse};
 
@@ -39,7 +39,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let magnitude =
         |client: &Client| rate(&client.writes).max(rate(&client.reads)).checked_ilog10();
     all.sort_by_cached_key(|client| Reverse(magnitude(client)));
-    let mut answer = json!({ "omitted": cut(&mut all, PAGE_ROWS_MAX), "problem": problem });
+    let mut answer = json!({ "omitted": cut(&mut all, WEB_UI_ROWS_MAX), "problem": problem });
     answer["rows"] = all.into_iter().map(|client| row(client, &fits)).collect();
     Ok(answer)
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::records::{ALL, read, topic_of};
 use super::seen::opened;
 use super::{Form, Problem, Result, Visitor};
-use crate::page::limits::{PAGE_FETCH_BYTES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME};
+use crate::page::limits::{WEB_UI_FETCH_BYTES_MAX, WEB_UI_RECORDS_MAX, WEB_UI_WORK_TIME};
 
 /// Records that are at most this many offsets apart are read in one go.
 const GAP_MAX: i64 = 100;
@@ -18,13 +18,15 @@ const GAP_MAX: i64 = 100;
 pub fn records(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let offsets = serde_json::from_str::<Vec<i64>>(form.text("offsets")).ok();
     let offsets = offsets
-        .filter(|all| all.len() <= PAGE_RECORDS_MAX && all.is_sorted_by(|left, right| left < right))
+        .filter(|all| {
+            all.len() <= WEB_UI_RECORDS_MAX && all.is_sorted_by(|left, right| left < right)
+        })
         .ok_or_else(|| {
-            Problem::Bad(format!("a step takes up to {PAGE_RECORDS_MAX} ascending offsets"))
+            Problem::Bad(format!("a step takes up to {WEB_UI_RECORDS_MAX} ascending offsets"))
         })?;
     let (partition, topic) = (form.number("partition")?, topic_of(visitor, form)?);
-    let until = Instant::now() + PAGE_WORK_TIME;
-    let (mut told, mut room) = (Vec::new(), PAGE_FETCH_BYTES_MAX as usize);
+    let until = Instant::now() + WEB_UI_WORK_TIME;
+    let (mut told, mut room) = (Vec::new(), WEB_UI_FETCH_BYTES_MAX as usize);
     let skip_to = |told: &mut Vec<Value>, offset: i64| {
         told.resize(offsets.partition_point(|wanted| *wanted < offset), Value::Null);
     };

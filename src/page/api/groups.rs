@@ -8,7 +8,9 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::{Value, json};
 
 use super::{Form, Result, Visitor, cut, fitting};
-use crate::page::limits::{PAGE_MEMBERS_MAX, PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX, PAGE_WORK_TIME};
+use crate::page::limits::{
+    WEB_UI_MEMBERS_MAX, WEB_UI_PARTITIONS_MAX, WEB_UI_ROWS_MAX, WEB_UI_WORK_TIME,
+};
 use hutong_client::cluster::Key;
 use hutong_client::group::consumer_group::group;
 use hutong_client::group::coordinator::committed;
@@ -47,11 +49,11 @@ impl Survey {
         let mut listed = groups_of_all(&mut visitor.cluster, Filter::default())?;
         listed.retain(|(_, group)| is_wanted(group));
         listed.sort_by(|(_, left), (_, right)| left.group_id.cmp(&right.group_id));
-        let omitted = cut(&mut listed, PAGE_ROWS_MAX);
+        let omitted = cut(&mut listed, WEB_UI_ROWS_MAX);
         let began = Instant::now();
         let mut is_whole = true;
         let groups = standings(&mut visitor.cluster, listed, |partitions| {
-            is_whole &= partitions <= PAGE_PARTITIONS_MAX && began.elapsed() < PAGE_WORK_TIME;
+            is_whole &= partitions <= WEB_UI_PARTITIONS_MAX && began.elapsed() < WEB_UI_WORK_TIME;
             is_whole
         });
         let (topics, ends) =
@@ -98,9 +100,9 @@ pub fn holding(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     visitor.check_majority()?;
     let began = Instant::now();
     let all = subscriptions(&mut visitor.cluster, |partitions| {
-        partitions <= PAGE_PARTITIONS_MAX && began.elapsed() < PAGE_WORK_TIME
+        partitions <= WEB_UI_PARTITIONS_MAX && began.elapsed() < WEB_UI_WORK_TIME
     })?;
-    let holding = all.iter().filter(|queue| queue.state.held > 0).take(PAGE_ROWS_MAX);
+    let holding = all.iter().filter(|queue| queue.state.held > 0).take(WEB_UI_ROWS_MAX);
     let rows = holding.map(
         |queue| json!({ "group": queue.group, "topic": queue.topic, "records": queue.state.held }),
     );
@@ -111,7 +113,7 @@ pub fn holding(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
 pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (cluster, id, fits) = (&mut visitor.cluster, form.text("group"), form.filter());
     let mut group = group(cluster, id)?;
-    let members_omitted = cut(&mut group.members, PAGE_MEMBERS_MAX);
+    let members_omitted = cut(&mut group.members, WEB_UI_MEMBERS_MAX);
     let members = group.members.iter().map(|member| {
         let partitions = member.partitions.len();
         json!({
@@ -132,7 +134,7 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let owned =
         owned.flat_map(|(at, member)| member.partitions.iter().map(move |key| (key, Some(at))));
     let mut owners: BTreeMap<_, _> = committed.keys().map(|key| (key, None)).collect();
-    owners.extend(owned.take(PAGE_PARTITIONS_MAX));
+    owners.extend(owned.take(WEB_UI_PARTITIONS_MAX));
     let (topics, ends) = ends(visitor, names_of(owners.keys().copied()))?;
     let places = owners.keys().map(|key| ((*key).clone(), committed.get(key).copied())).collect();
     let standing = Standing { places, ..Standing::default() };
@@ -145,7 +147,7 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let holders = holders(&mut visitor.cluster, held.iter().copied());
     let mut owners: Vec<_> = owners.into_iter().collect();
     owners.retain(|((topic, number), _)| fits(&format!("{} {number}", topic.as_str())));
-    let omitted = cut(&mut owners, PAGE_ROWS_MAX);
+    let omitted = cut(&mut owners, WEB_UI_ROWS_MAX);
     let rows = owners.into_iter().map(|(key @ (topic, partition), member)| {
         let (ends, committed) =
             (ends.get(key).and_then(|ends| ends.as_ref().ok()), committed.get(key));
@@ -178,7 +180,7 @@ fn of_queues(queues: Queues, fits: impl Fn(&str) -> bool) -> Value {
     let mut queues = Vec::from_iter(queues);
     queues.retain(|((topic, number), _)| fits(&format!("{} {number}", topic.as_str())));
     answer["protocol"] = SHARE.into();
-    answer["omitted"] = cut(&mut queues, PAGE_ROWS_MAX).into();
+    answer["omitted"] = cut(&mut queues, WEB_UI_ROWS_MAX).into();
     let rows = queues.into_iter().map(|((topic, partition), Queue { start, state, .. })| {
         let mut row = counts(state);
         row["topic"] = topic.as_str().into();
@@ -214,7 +216,7 @@ fn ends(
     if names.is_empty() {
         return Ok(Default::default());
     }
-    let names: Vec<String> = names.into_iter().take(PAGE_ROWS_MAX).map(str::to_owned).collect();
+    let names: Vec<String> = names.into_iter().take(WEB_UI_ROWS_MAX).map(str::to_owned).collect();
     let mut topics = visitor.topics(Some(&names))?;
     topics.truncate(fitting(&topics));
     let ends = offsets(&mut visitor.cluster, &topics);

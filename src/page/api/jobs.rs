@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::schemas::of_topic::subjects;
 use super::seen::Seen;
 use super::{Form, Problem, Result, Visitor};
-use crate::page::limits::{PAGE_PREVIEW_BYTES, PAGE_WORK_TIME};
+use crate::page::limits::{WEB_UI_PREVIEW_BYTES, WEB_UI_WORK_TIME};
 use hutong_client::cluster::topic;
 use hutong_client::group::reset::topic_names;
 use hutong_client::queue::describe::{Queues, queues_and_letters};
@@ -49,22 +49,22 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         queues.retain(|key, _| *key == only);
     }
     let topics = visitor.topics(Some(&topic_names(queues.keys())))?;
-    let (group, until) = (form.text("group"), Instant::now() + PAGE_WORK_TIME);
+    let (group, until) = (form.text("group"), Instant::now() + WEB_UI_WORK_TIME);
     let choice = Choice { group, from: form.optional("from")?, count: ROWS_MAX, until };
     let subjects = subjects(visitor, &topic_names(queues.keys()))?;
     let decoder = visitor.schemas.decoder(subjects);
     let jobs = jobs(&mut visitor.cluster, choice, &queues, &topics, |record| {
-        Seen::new(record, &decoder).shown(PAGE_PREVIEW_BYTES)
+        Seen::new(record, &decoder).shown(WEB_UI_PREVIEW_BYTES)
     })?;
     let rows = jobs.first.iter().map(|job| {
         json!({
             "topic": job.key.0.as_str(),
             "partition": job.key.1,
-            "offset": job.span.offsets.start,
-            "state": state_name(&job.span),
-            "deliveries": job.span.deliveries,
+            "offset": job.job_range.offsets.start,
+            "state": state_name(&job.job_range),
+            "deliveries": job.job_range.deliveries,
             "deliveriesMax": job.deliveries_max,
-            "nextTry": next_try(&job.span),
+            "nextTry": next_try(&job.job_range),
             "words": job.words,
             "record": job.record,
         })
@@ -113,11 +113,11 @@ pub fn letters(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         Some(partition) => Some(((topic(form.text("topic")), partition), form.number("from")?)),
         None => None,
     };
-    let (group, until) = (form.text("group"), Instant::now() + PAGE_WORK_TIME);
+    let (group, until) = (form.text("group"), Instant::now() + WEB_UI_WORK_TIME);
     let (page, decoder) =
         (Page { group, from, count: ROWS_MAX, until }, visitor.schemas.decoder(subjects));
     let unsent = unsent(&mut visitor.cluster, &page, &told, &topics, |record| {
-        Seen::new(record, &decoder).shown(PAGE_PREVIEW_BYTES)
+        Seen::new(record, &decoder).shown(WEB_UI_PREVIEW_BYTES)
     })?;
     let rows = unsent.first.iter().map(|letter| {
         json!({

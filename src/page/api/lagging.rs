@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::groups::Survey;
 use super::records::{AS_CONSUMER, read};
 use super::{Form, Result, Visitor};
-use crate::page::limits::{PAGE_LAGGING_MAX, PAGE_WORK_TIME};
+use crate::page::limits::{WEB_UI_LAGGING_MAX, WEB_UI_WORK_TIME};
 use hutong_client::cluster::Key;
 use hutong_client::group::standing::lag;
 use hutong_client::rights;
@@ -54,7 +54,7 @@ pub fn list(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
         }
     }
     lagging.sort_by_key(|partition| Reverse(partition.lag));
-    lagging.truncate(PAGE_LAGGING_MAX);
+    lagging.truncate(WEB_UI_LAGGING_MAX);
     let open = if lagging.is_empty() {
         [].into()
     } else {
@@ -87,7 +87,7 @@ pub fn due(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     if allowed.iter().any(|(_, right)| right.is_err()) {
         return Ok(json!({ "isDue": null, "next": range.start }));
     }
-    let (until, mut first) = (Instant::now() + PAGE_WORK_TIME, None);
+    let (until, mut first) = (Instant::now() + WEB_UI_WORK_TIME, None);
     let next = read(cluster, &topic, partition, range, AS_CONSUMER, until, |record| {
         first = Some(record.offset);
         false

@@ -29,11 +29,11 @@ use serde_json::{Value, json};
 use super::form::Form;
 use super::problem::{Problem, Result};
 use super::schemas::Schemas;
-use crate::page::limits::{PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX};
+use crate::page::limits::{WEB_UI_PARTITIONS_MAX, WEB_UI_ROWS_MAX};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::in_words;
 use hutong_node::metrics::NodeFacts;
-use hutong_node::metrics::pulses::{BalancerMove, ByNode};
+use hutong_node::metrics::node_stats::{BalancerMove, ByNode};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::acl::Operation;
 
@@ -90,14 +90,14 @@ pub fn may_see_all(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     visitor.may(Operation::Alter).then_some(Value::Null).ok_or_else(why)
 }
 
-type AskPulses<'a> = &'a dyn Fn() -> anyhow::Result<ByNode>;
+type AskNodeStats<'a> = &'a dyn Fn() -> anyhow::Result<ByNode>;
 
 /// The cluster as one visitor may see it, during one request.
 pub struct Visitor<'a> {
     pub cluster: Cluster,
     described: DescribeClusterResponse,
     facts: &'a NodeFacts,
-    pulses: AskPulses<'a>,
+    node_stats: AskNodeStats<'a>,
     schemas: &'a Schemas<'a>,
     /// The instant from which the times in the web UI's JSON answers are counted. The browser
     /// computes rates from those times.
@@ -109,7 +109,7 @@ impl<'a> Visitor<'a> {
     pub fn new(
         mut cluster: Cluster,
         facts: &'a NodeFacts,
-        pulses: AskPulses<'a>,
+        node_stats: AskNodeStats<'a>,
         schemas: &'a Schemas<'a>,
         epoch: Instant,
     ) -> Result<Self> {
@@ -117,7 +117,7 @@ impl<'a> Visitor<'a> {
             .with_include_fenced_brokers(true)
             .with_include_cluster_authorized_operations(true);
         let described = cluster.any().send(&request)?;
-        Ok(Visitor { cluster, described, facts, pulses, schemas, epoch })
+        Ok(Visitor { cluster, described, facts, node_stats, schemas, epoch })
     }
 
     /// Whether the visitor has a right on the cluster.
@@ -145,10 +145,11 @@ impl<'a> Visitor<'a> {
 
     /// Returns the live metrics of each node. They aren't read with the visitor's own login, so the
     /// right DESCRIBE on the cluster is checked here. The names of topics in them need ALTER.
-    fn pulses(&self) -> Result<ByNode> {
-        let mut all = if self.may_describe_cluster() { (self.pulses)()? } else { ByNode::new() };
+    fn node_stats(&self) -> Result<ByNode> {
+        let mut all =
+            if self.may_describe_cluster() { (self.node_stats)()? } else { ByNode::new() };
         if !self.may(Operation::Alter) {
-            let moves = all.values_mut().flatten().flat_map(|node| &mut node.pulse.balancer_moves);
+            let moves = all.values_mut().flatten().flat_map(|node| &mut node.stats.balancer_moves);
             moves.for_each(BalancerMove::hide_topic);
         }
         Ok(all)
@@ -217,17 +218,17 @@ fn table(form: &Form, rows: impl Iterator<Item = Value>) -> Value {
         row.as_object().is_some_and(|row| row.values().filter_map(Value::as_str).any(&fits))
     };
     let mut rows = Vec::from_iter(rows.filter(matches_filter));
-    let mut answer = json!({ "omitted": cut(&mut rows, PAGE_ROWS_MAX) });
+    let mut answer = json!({ "omitted": cut(&mut rows, WEB_UI_ROWS_MAX) });
     answer["rows"] = rows.into();
     answer
 }
 
-/// How many topics from the start of the list stay within [`PAGE_PARTITIONS_MAX`] partitions
+/// How many topics from the start of the list stay within [`WEB_UI_PARTITIONS_MAX`] partitions
 /// together.
 fn fitting(topics: &[MetadataResponseTopic]) -> usize {
     let sums = topics.iter().scan(0, |sum, topic| {
         *sum += topic.partitions.len();
         Some(*sum)
     });
-    sums.take_while(|sum| *sum <= PAGE_PARTITIONS_MAX).count()
+    sums.take_while(|sum| *sum <= WEB_UI_PARTITIONS_MAX).count()
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{Form, Result, Visitor};
-use crate::page::limits::PAGE_BROKER_TIMEOUT;
+use crate::page::limits::WEB_UI_BROKER_TIMEOUT;
 use hutong_client::topic::moves;
 use hutong_protocol::kafka::move_fields::Listing;
 
 /// The moves of one `topic`. A visitor without the right DESCRIBE on the cluster is told of none.
 pub fn of_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let rows = match visitor.may_describe_cluster() {
-        true => rows(visitor, |topic| topic == form.text("topic"), PAGE_BROKER_TIMEOUT)?,
+        true => rows(visitor, |topic| topic == form.text("topic"), WEB_UI_BROKER_TIMEOUT)?,
         false => Vec::new(),
     };
     Ok(json!({ "rows": rows }))

@@ -11,7 +11,7 @@ use super::{Form, Result, Visitor, moves};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::Endpoint;
 use hutong_node::disk::budget::DiskUser;
-use hutong_node::metrics::pulses::{BalancerMove, ByNode, NodePulse, STAGES};
+use hutong_node::metrics::node_stats::{BalancerMove, ByNode, NodeStats, STAGES};
 use hutong_protocol::kafka::replica_fields::real_rack;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 use hutong_protocol::security::acl::Operation;
@@ -22,7 +22,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Lists all nodes of the cluster. Their disks and the moves are included if the query has
 /// `disks`.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let pulses = visitor.pulses()?;
+    let node_stats = visitor.node_stats()?;
     let wants_disks = !form.text("disks").is_empty();
     if wants_disks {
         // The metadata is requested so that the client knows the address of each broker.
@@ -34,9 +34,9 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     }
     let mut rows = Vec::new();
     for (node, shards) in nodes {
-        let (first, told) = (shards[0], pulses.get(&node.unsigned_abs()));
-        let pulse = told.and_then(|told| told.as_ref().ok());
-        let disk = if wants_disks && pulse.is_some() {
+        let (first, told) = (shards[0], node_stats.get(&node.unsigned_abs()));
+        let stats = told.and_then(|told| told.as_ref().ok());
+        let disk = if wants_disks && stats.is_some() {
             disk(&mut visitor.cluster, *first.broker_id)
         } else {
             None
@@ -49,7 +49,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             "up": !first.is_fenced,
             "shards": (!first.is_fenced).then_some(shards.len()),
             "disk": disk,
-            "pulse": pulse.map(|pulse| numbers(pulse, visitor.seconds(pulse.at))),
+            "pulse": stats.map(|stats| numbers(stats, visitor.seconds(stats.at))),
             "problem": told.and_then(|told| told.as_ref().err()),
         }));
     }
@@ -69,21 +69,21 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     // The page must show the nodes also if the moves can't be told.
     let moving = (wants_disks && visitor.may_describe_cluster())
         .then(|| moves::rows(visitor, |_| true, PROGRESS_TIMEOUT).ok());
-    let own = pulses.get(&visitor.facts.node).and_then(|own| own.as_ref().ok());
+    let own = node_stats.get(&visitor.facts.node).and_then(|own| own.as_ref().ok());
     Ok(json!({
         "cluster": visitor.described.cluster_id.as_str(),
         "mayDescribe": visitor.may_describe_cluster(),
         "rows": rows,
         "ownDisk": (wants_disks && visitor.may_describe_cluster()).then(|| own_disk(visitor)),
         "ownCache": own.filter(|_| wants_disks).map(|own| own_cache(visitor, own)),
-        "balancerMoves": wants_disks.then(|| balancer_moves(&pulses)),
+        "balancerMoves": wants_disks.then(|| balancer_moves(&node_stats)),
         "moves": moving.flatten(),
     }))
 }
 
 /// Lists the balancer's moves, the newest first. Each node remembers those that it has decided.
-fn balancer_moves(pulses: &ByNode) -> Value {
-    let told = pulses.values().flatten().flat_map(|told| &told.pulse.balancer_moves);
+fn balancer_moves(node_stats: &ByNode) -> Value {
+    let told = node_stats.values().flatten().flat_map(|told| &told.stats.balancer_moves);
     let mut moves = Vec::from_iter(told);
     moves.sort_by_key(|moved| Reverse(moved.at));
     let row = |moved: &BalancerMove| {
@@ -108,7 +108,7 @@ fn own_disk(visitor: &Visitor<'_>) -> Value {
 
 /// Reports the size of this node's journal cache, the shortest time that it covers on any shard,
 /// and who has read from the disk. The readers name topics, so they need the right of the metrics.
-fn own_cache(visitor: &Visitor<'_>, NodePulse { caches, at, .. }: &NodePulse) -> Value {
+fn own_cache(visitor: &Visitor<'_>, NodeStats { caches, at, .. }: &NodeStats) -> Value {
     let mut readers = BTreeMap::<(&str, &str), u64>::new();
     for reader in caches.iter().flat_map(|cache| &cache.disk_readers) {
         *readers.entry((&reader.client_id, &reader.topic)).or_default() += reader.bytes;
@@ -131,18 +131,18 @@ fn disk(cluster: &mut Cluster, broker: i32) -> Option<Value> {
     (disk.total_bytes > 0).then(|| json!({ "bytes": disk.total_bytes, "free": disk.usable_bytes }))
 }
 
-fn numbers(NodePulse { release, pulse, .. }: &NodePulse, at: f64) -> Value {
-    let stages = STAGES.into_iter().zip(&pulse.stages);
+fn numbers(NodeStats { release, stats, .. }: &NodeStats, at: f64) -> Value {
+    let stages = STAGES.into_iter().zip(&stats.stages);
     let stages: Map<_, _> = stages.map(|(name, counts)| (name.into(), json!(counts[..]))).collect();
     json!({
         "at": at,
         "release": release,
-        "connections": pulse.connections,
-        "produced": pulse.produced_bytes,
-        "fetched": pulse.fetched_bytes,
-        "groups": pulse.groups,
-        "led": pulse.groups_led,
-        "full": pulse.groups_full > 0,
+        "connections": stats.connections,
+        "produced": stats.produced_bytes,
+        "fetched": stats.fetched_bytes,
+        "groups": stats.groups,
+        "led": stats.groups_led,
+        "full": stats.groups_full > 0,
         "stages": stages,
     })
 }

@@ -14,8 +14,9 @@ use super::seen::{Seen, opened};
 use super::wanted::Wanted;
 use super::{Form, Problem, Result, Visitor, lacks};
 use crate::page::limits::{
-    PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX, PAGE_LATE_OFFSETS,
-    PAGE_PREVIEW_BYTES, PAGE_RANGES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
+    WEB_UI_DECOMPRESSED_BYTES_MAX, WEB_UI_FETCH_BYTES_FIRST, WEB_UI_FETCH_BYTES_MAX,
+    WEB_UI_LATE_OFFSETS, WEB_UI_PREVIEW_BYTES, WEB_UI_RANGES_MAX, WEB_UI_RECORDS_MAX,
+    WEB_UI_WORK_TIME,
 };
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
@@ -28,7 +29,7 @@ use hutong_protocol::security::acl::Operation;
 /// The options for a first fetch that returns every record, including uncommitted and delayed ones.
 pub const ALL: FetchOptions = FetchOptions {
     wait: Duration::ZERO,
-    bytes: PAGE_FETCH_BYTES_FIRST,
+    bytes: WEB_UI_FETCH_BYTES_FIRST,
     committed_only: false,
     is_delayed: false,
 };
@@ -72,7 +73,7 @@ pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             let stop = stops.remove(&key).unwrap_or(Ok(None))?.unwrap_or(ends.latest);
             let end = held.get(&key).copied().unwrap_or(ends.latest);
             let start = start.unwrap_or(end);
-            let stop = stop.saturating_add(PAGE_LATE_OFFSETS).max(start).min(end);
+            let stop = stop.saturating_add(WEB_UI_LATE_OFFSETS).max(start).min(end);
             if start < stop {
                 ranges.push(json!([partition, start, stop]));
             }
@@ -120,16 +121,18 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let ranges = serde_json::from_str::<Vec<(i32, i64, i64)>>(form.text("ranges")).ok();
     let limit: usize = form.number("limit")?;
     let is_bounded = |count: usize| {
-        count <= PAGE_RANGES_MAX && (1..=PAGE_RECORDS_MAX).contains(&limit.saturating_mul(count))
+        count <= WEB_UI_RANGES_MAX
+            && (1..=WEB_UI_RECORDS_MAX).contains(&limit.saturating_mul(count))
     };
     let ranges = ranges.filter(|ranges| is_bounded(ranges.len())).ok_or_else(|| {
         Problem::Bad(format!(
-            "a step takes a list of up to {PAGE_RANGES_MAX} ranges, and {PAGE_RECORDS_MAX} records"
+            "a step takes a list of up to {WEB_UI_RANGES_MAX} ranges, and {WEB_UI_RECORDS_MAX} \
+             records"
         ))
     })?;
     let (wanted, keeps_last) = (Wanted::new(form)?, form.text("keep") == "last");
     let topic = topic_of(visitor, form)?;
-    let (until, mut parts) = (Instant::now() + PAGE_WORK_TIME, Vec::new());
+    let (until, mut parts) = (Instant::now() + WEB_UI_WORK_TIME, Vec::new());
     let subjects = subjects(visitor, &[form.text("topic")])?;
     let (cluster, decoder) = (&mut visitor.cluster, visitor.schemas.decoder(subjects));
     let options = FetchOptions { committed_only: committed_only(form), ..ALL };
@@ -142,7 +145,7 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
                 if found.len() == limit {
                     found.pop_front();
                 }
-                found.push_back(seen.shown(PAGE_PREVIEW_BYTES));
+                found.push_back(seen.shown(WEB_UI_PREVIEW_BYTES));
             } else {
                 undecoded |= seen.is_undecoded();
             }
@@ -218,7 +221,7 @@ pub fn read(
         let Some(fetched) = fetched else { break };
         let next = match fetched.code {
             ErrorCode::NONE => {
-                let next = fetched.read(&mut { PAGE_DECOMPRESSED_BYTES_MAX }, |record| {
+                let next = fetched.read(&mut { WEB_UI_DECOMPRESSED_BYTES_MAX }, |record| {
                     goes_on = record.offset < range.end && take(record);
                     if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
                 });
@@ -235,7 +238,7 @@ pub fn read(
         };
         goes_on &= next > range.start && Instant::now() < until;
         range.start = next;
-        options.bytes = (2 * options.bytes).min(PAGE_FETCH_BYTES_MAX);
+        options.bytes = (2 * options.bytes).min(WEB_UI_FETCH_BYTES_MAX);
     }
     Ok(range.start.min(range.end))
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{Problem, Result};
 use crate::page::limits::{
-    PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_PREVIEW_BYTES, PAGE_RECORD_BYTES_MAX,
+    WEB_UI_FIELD_BYTES_MAX, WEB_UI_HEADERS_MAX, WEB_UI_PREVIEW_BYTES, WEB_UI_RECORD_BYTES_MAX,
 };
 use crate::page::schemas::Decoder;
 use crate::schemas::{Decoded, Json, field_of, name_in_words};
@@ -100,17 +100,17 @@ pub fn opened(record: &Record<'_>, decoder: Option<&Decoder<'_>>, is_whole: bool
     let fields = record.headers.flat_map(|(name, value)| [Some(name), value]);
     let bytes: usize = fields.chain([record.key, record.value]).flatten().map(<[u8]>::len).sum();
     let count = record.headers.count();
-    if is_whole && (bytes > PAGE_RECORD_BYTES_MAX || count > PAGE_HEADERS_MAX) {
+    if is_whole && (bytes > WEB_UI_RECORD_BYTES_MAX || count > WEB_UI_HEADERS_MAX) {
         return Err(Problem::Bad(
             "the record is too large for the web UI: use 'hutong consume'".into(),
         ));
     }
     let most = |usual| if is_whole { usize::MAX } else { usual };
-    let field = |bytes| Field::new(bytes, most(PAGE_PREVIEW_BYTES));
+    let field = |bytes| Field::new(bytes, most(WEB_UI_PREVIEW_BYTES));
     let headers = record.headers.map(|(name, value)| json!([field(name), value.map(field)]));
     let seen = Seen { record, decoder, decoded: Default::default() };
-    let mut shown = seen.shown(most(PAGE_FIELD_BYTES_MAX));
-    shown["headers"] = headers.take(PAGE_HEADERS_MAX).collect();
+    let mut shown = seen.shown(most(WEB_UI_FIELD_BYTES_MAX));
+    shown["headers"] = headers.take(WEB_UI_HEADERS_MAX).collect();
     shown["headerCount"] = count.into();
     Ok(shown)
 }

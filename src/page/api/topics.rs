@@ -8,7 +8,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::{Value, json};
 
 use super::{Form, Result, Visitor, cut, fitting, lacks};
-use crate::page::limits::PAGE_ROWS_MAX;
+use crate::page::limits::WEB_UI_ROWS_MAX;
 use hutong_client::settings::{is_set, source, value, with_unit};
 use hutong_client::topic::metadata::{name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
@@ -56,7 +56,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (mut topics, fits) = (visitor.topics(None)?, form.filter());
     topics.retain(|topic| fits(&name(topic)));
     topics.sort_by(|left, right| left.name.cmp(&right.name));
-    let max = fitting(&topics).min(PAGE_ROWS_MAX);
+    let max = fitting(&topics).min(WEB_UI_ROWS_MAX);
     let omitted = cut(&mut topics, max);
     let measured = Measured::ask(visitor, &topics);
     let rows = topics.iter().map(|topic| {
@@ -96,7 +96,7 @@ fn nodes(brokers: &[BrokerId]) -> Vec<i32> {
 pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (mut topic, fits) = (visitor.topic(form)?, form.filter());
     topic.partitions.retain(|partition| fits(&partition.partition_index.to_string()));
-    let omitted = cut(&mut topic.partitions, PAGE_ROWS_MAX);
+    let omitted = cut(&mut topic.partitions, WEB_UI_ROWS_MAX);
     let measured = Measured::ask(visitor, std::slice::from_ref(&topic));
     let rows = topic.partitions.iter().map(|partition| {
         let (number, leader) = (partition.partition_index, *partition.leader_id);

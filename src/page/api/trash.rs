@@ -4,7 +4,7 @@ use anyhow::Context;
 use serde_json::{Value, json};
 
 use super::{Form, Problem, Result, Visitor, cut};
-use crate::page::limits::PAGE_ROWS_MAX;
+use crate::page::limits::WEB_UI_ROWS_MAX;
 use hutong_client::topic::trash::{
     self, Outcome, Wanted, measure, parse_id, records_of, shown_id, trash,
 };
@@ -15,7 +15,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (mut topics, fits) = (trash(&mut visitor.cluster)?.topics, form.filter());
     topics.retain(|topic| fits(&topic.name));
     topics.reverse();
-    let (omitted, brokers) = (cut(&mut topics, PAGE_ROWS_MAX), visitor.brokers_up());
+    let (omitted, brokers) = (cut(&mut topics, WEB_UI_ROWS_MAX), visitor.brokers_up());
     measure(&mut visitor.cluster, brokers, &mut topics);
     let rows = topics.iter().map(|topic| {
         let if_whole = |sum: u64| (topic.led == topic.partitions).then_some(sum);

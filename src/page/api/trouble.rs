@@ -8,7 +8,7 @@ use super::{Form, Result, Visitor};
 use hutong_client::connection::Connection;
 use hutong_client::quorum::{self, Group, Quorums, node_of};
 use hutong_client::topic::moves::{Partition, Place, places_at};
-use hutong_node::metrics::pulses::Pulse;
+use hutong_node::metrics::node_stats::ShardStats;
 
 /// How many of the topics that take no records are named.
 const TOPICS_NAMED: usize = 5;
@@ -30,11 +30,11 @@ pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     let around = visitor.facts.surroundings()?;
     let down = Vec::from_iter(around.down.iter().map(|node| node.0 as i32));
     let nodes = 1 + around.others.len() + down.len();
-    let pulses = visitor.pulses().unwrap_or_default();
-    let with = |count: fn(&Pulse) -> u64| {
-        let found = pulses
+    let node_stats = visitor.node_stats().unwrap_or_default();
+    let with = |count: fn(&ShardStats) -> u64| {
+        let found = node_stats
             .iter()
-            .filter(|(_, told)| told.as_ref().is_ok_and(|node| count(&node.pulse) > 0));
+            .filter(|(_, told)| told.as_ref().is_ok_and(|node| count(&node.stats) > 0));
         found.map(|(node, _)| *node).collect::<Value>()
     };
     // An error of DescribeQuorum is ignored, so that the answer still shows which nodes are down.
@@ -47,14 +47,14 @@ pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
         "node": visitor.facts.node,
         "nodes": nodes,
         "down": down,
-        "full": with(|pulse| pulse.groups_full),
-        "bucket": with(|pulse| pulse.bucket_problems),
+        "full": with(|stats| stats.groups_full),
+        "bucket": with(|stats| stats.bucket_problems),
         "journals": groups.len(),
         "leaderless": leaderless.len(),
         "stopped": places.map(|places| stopped(&places, &leaderless)),
-        "filling": filling(&groups),
+        "filling": installing(&groups),
         "behind": behind(&groups),
-        "racks": pulses.values().flatten().find_map(|node| node.rack_warning.as_ref()),
+        "racks": node_stats.values().flatten().find_map(|node| node.rack_warning.as_ref()),
     }))
 }
 
@@ -72,8 +72,8 @@ fn stopped(places: &BTreeMap<Partition, Place>, groups: &BTreeSet<i32>) -> Value
 
 /// For each node with replicas that are being filled: the bytes of snapshots that it has, and the
 /// bytes that it needs at most.
-fn filling(groups: &[Group]) -> BTreeMap<i32, [u64; 2]> {
-    let replicas = || quorum::replicas(groups).filter(|replica| replica.is_filling());
+fn installing(groups: &[Group]) -> BTreeMap<i32, [u64; 2]> {
+    let replicas = || quorum::replicas(groups).filter(|replica| replica.is_installing());
     let nodes = BTreeSet::from_iter(replicas().map(|replica| replica.node));
     let row = |node| {
         let progress = quorum::snapshots_of(replicas().filter(|replica| replica.node == node));
@@ -127,14 +127,14 @@ mod tests {
 
     #[test]
     fn only_nodes_that_are_catching_up_are_listed_as_behind() {
-        let replica = |broker, votes, bytes, gain_per_second| Replica {
+        let replica = |broker, votes, bytes, catch_up_per_second| Replica {
             node: node_of(broker),
             broker,
             votes,
             end: None,
             heard: true,
             snapshot: None,
-            behind: Some(ReplicaLag { bytes, gain_per_second }),
+            behind: Some(ReplicaLag { bytes, catch_up_per_second }),
         };
         let group = |group, replicas| {
             let led = Led { leader: 1000, node: 1, epoch: 1, committed: 0, last: 0, replicas };
@@ -144,7 +144,7 @@ mod tests {
             group(0, vec![replica(2000, true, 4096, None), replica(3000, true, 900, Some(100))]),
             group(1, vec![replica(3001, false, 100, Some(50))]),
         ];
-        assert_eq!(filling(&groups), BTreeMap::from([(3, [0, 0])]));
+        assert_eq!(installing(&groups), BTreeMap::from([(3, [0, 0])]));
         let expected = json!({ "node": 3, "bytes": 1000, "seconds": 9, "loses": false });
         assert_eq!(behind(&groups), [expected]);
     }

@@ -9,7 +9,7 @@ use memchr::memmem::Finder;
 use super::as_shown::{as_json, as_text, unchanged_words};
 use super::seen::Seen;
 use super::{Form, Problem, Result};
-use crate::page::limits::PAGE_PATTERN_BYTES_MAX;
+use crate::page::limits::WEB_UI_PATTERN_BYTES_MAX;
 use hutong_schema::wire::Part;
 
 /// How many layers of JSON escapes a search removes. JSON is often a string within other JSON,
@@ -182,11 +182,11 @@ fn is_number(key: &[u8], number: i64) -> bool {
 /// The pattern for the bytes that `hex` spells.
 fn pattern(hex: &str, is_text: bool) -> Result<Option<Pattern>> {
     let bad =
-        || Problem::Bad(format!("a text to look for has up to {PAGE_PATTERN_BYTES_MAX} bytes"));
+        || Problem::Bad(format!("a text to look for has up to {WEB_UI_PATTERN_BYTES_MAX} bytes"));
     let (pairs, []) = hex.as_bytes().as_chunks() else { return Err(bad()) };
     let digit = |digit: u8| char::from(digit).to_digit(16);
     let bytes = pairs.iter().map(|&[high, low]| Some((digit(high)? << 4 | digit(low)?) as u8));
     let bytes = bytes.collect::<Option<Vec<u8>>>();
-    let bytes = bytes.filter(|bytes| bytes.len() <= PAGE_PATTERN_BYTES_MAX).ok_or_else(bad)?;
+    let bytes = bytes.filter(|bytes| bytes.len() <= WEB_UI_PATTERN_BYTES_MAX).ok_or_else(bad)?;
     Ok((!bytes.is_empty()).then(|| Pattern::new(&bytes, is_text)))
 }

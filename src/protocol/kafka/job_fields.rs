@@ -28,7 +28,7 @@ pub const LETTERS_TAG: i32 = 10_003;
 pub const SENT_TAG: i32 = 10_002;
 
 /// How many ranges of offsets one field has for a queue at most.
-pub const SPANS_MAX: usize = 1000;
+pub const RANGES_MAX: usize = 1000;
 
 const BOOKMARK_SUFFIX: &str = ".resent";
 
@@ -58,13 +58,13 @@ pub struct JobsWanted {
     /// were delivered come first.
     pub from: Option<i64>,
     /// How many ranges of jobs are wanted of each queue.
-    pub spans: u16,
+    pub ranges: u16,
 }
 
 impl JobsWanted {
     /// Encodes the value for its tagged field.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = self.spans.to_le_bytes().to_vec();
+        let mut out = self.ranges.to_le_bytes().to_vec();
         put_option(&mut out, self.from, put_i64);
         put_bytes(&mut out, &self.queues.encode());
         out
@@ -73,8 +73,8 @@ impl JobsWanted {
     /// Reads what `encode` wrote.
     pub fn decode(bytes: &[u8]) -> Result<JobsWanted, DecodeError> {
         let reader = &mut Reader::new(bytes);
-        let (spans, from) = (reader.u16()?, reader.option(Reader::i64)?);
-        Ok(JobsWanted { queues: Wanted::decode(reader.bytes(usize::MAX)?)?, from, spans })
+        let (ranges, from) = (reader.u16()?, reader.option(Reader::i64)?);
+        Ok(JobsWanted { queues: Wanted::decode(reader.bytes(usize::MAX)?)?, from, ranges })
     }
 }
 
@@ -98,14 +98,14 @@ pub enum JobState {
 
 /// Consecutive offsets of a queue with the same state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JobSpan {
+pub struct JobRange {
     pub offsets: Range<i64>,
     /// How many deliveries have begun.
     pub deliveries: u16,
     pub state: JobState,
 }
 
-impl JobSpan {
+impl JobRange {
     fn encode(&self, out: &mut Vec<u8>) {
         put_range(out, &self.offsets);
         out.extend(self.deliveries.to_le_bytes());
@@ -126,7 +126,7 @@ impl JobSpan {
         }
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<JobSpan, DecodeError> {
+    fn decode(reader: &mut Reader<'_>) -> Result<JobRange, DecodeError> {
         let (offsets, deliveries) = (read_range(reader)?, reader.u16()?);
         let state = match reader.u8()? {
             0 => JobState::Ready,
@@ -137,7 +137,7 @@ impl JobSpan {
             5 => JobState::Unlisted { priority: reader.u8()?, floor: reader.option(Reader::i64)? },
             tag => return Err(DecodeError::UnknownTag { what: "state of a job", tag }),
         };
-        Ok(JobSpan { offsets, deliveries, state })
+        Ok(JobRange { offsets, deliveries, state })
     }
 }
 
@@ -155,7 +155,7 @@ pub enum Fate {
 /// The first unfinished jobs of one queue, and the rules that apply to them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobList {
-    pub spans: Vec<JobSpan>,
+    pub ranges: Vec<JobRange>,
     /// Whether spans were left out.
     pub has_more: bool,
     /// The offset behind the last record that the group may read.
@@ -186,7 +186,7 @@ pub struct Sorting {
 
 impl JobList {
     fn encode(&self, out: &mut Vec<u8>) {
-        put_list(out, &self.spans, |out, span| span.encode(out));
+        put_list(out, &self.ranges, |out, range| range.encode(out));
         out.extend([self.has_more, self.is_paused].map(u8::from));
         out.extend([self.end, self.now].map(i64::to_le_bytes).as_flattened());
         out.extend(self.deliveries_max.to_le_bytes());
@@ -204,7 +204,7 @@ impl JobList {
 
     fn decode(reader: &mut Reader<'_>) -> Result<JobList, DecodeError> {
         Ok(JobList {
-            spans: read_list(reader, SPANS_MAX, JobSpan::decode)?,
+            ranges: read_list(reader, RANGES_MAX, JobRange::decode)?,
             has_more: reader.boolean()?,
             is_paused: reader.boolean()?,
             end: reader.i64()?,
@@ -347,7 +347,7 @@ impl SentLetters {
         Ok(SentLetters {
             partition: (reader.topic_id()?, reader.i32()?),
             altered: reader.option(Reader::i64)?,
-            offsets: read_list(reader, SPANS_MAX, read_range)?,
+            offsets: read_list(reader, RANGES_MAX, read_range)?,
         })
     }
 }

@@ -55,14 +55,14 @@ pub fn filler(offset: i64, timestamp: i64) -> [u8; MARKER_BYTES] {
 
 /// An excerpt that is being built.
 #[derive(Debug)]
-pub struct Excerpt(Vec<u8>);
+pub struct CopiedRange(Vec<u8>);
 
-impl Excerpt {
+impl CopiedRange {
     /// An excerpt without batches, with room for so many bytes of them.
-    pub fn new(from: i64, room: usize) -> Excerpt {
+    pub fn new(from: i64, room: usize) -> CopiedRange {
         let mut bytes = Vec::with_capacity(FROM_BYTES + room + MARKER_BYTES);
         bytes.extend(from.to_be_bytes());
-        Excerpt(bytes)
+        CopiedRange(bytes)
     }
 
     /// Adds a whole batch of records, without its producer. A new producer here may get the same
@@ -105,8 +105,8 @@ impl Excerpt {
 }
 
 /// The `from` and the batches of an excerpt.
-pub fn split(excerpt: &[u8]) -> Option<(i64, &[u8])> {
-    excerpt.split_first_chunk().map(|(from, batches)| (i64::from_be_bytes(*from), batches))
+pub fn split(copied_range: &[u8]) -> Option<(i64, &[u8])> {
+    copied_range.split_first_chunk().map(|(from, batches)| (i64::from_be_bytes(*from), batches))
 }
 
 /// The time by which the late records among an excerpt's batches have arrived at the source. The
@@ -120,8 +120,8 @@ pub fn arrival_of(batches: &[u8]) -> Option<Wallclock> {
 ///
 /// # Errors
 /// A sentence for the sender.
-pub fn check(excerpt: &[u8]) -> Result<(), &'static str> {
-    let parts = split(excerpt).filter(|(from, _)| *from >= 0);
+pub fn check(copied_range: &[u8]) -> Result<(), &'static str> {
+    let parts = split(copied_range).filter(|(from, _)| *from >= 0);
     let (mut next, all) = parts.ok_or("a mirror's batches must follow an offset")?;
     if all.len() > STORED_BATCH_BYTES_MAX + MARKER_BYTES {
         return Err("a mirror may send a partition 16 MiB at a time");

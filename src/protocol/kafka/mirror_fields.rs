@@ -13,7 +13,7 @@
 //! | DescribeAcls | a list's key u64 | the response only has the list's receipts, each a u64 |
 //! | CreateAcls | a change of receipts | it makes only that change, and has one result |
 //! | AlterShareGroupOffsets | empty | it only subscribes the group to the topics |
-//! | DescribeShareGroupOffsets | [`Wanted`] | the partitions' leader answers with [`Images`] |
+//! | DescribeShareGroupOffsets | [`Wanted`] | the partitions' leader answers with [`Snapshots`] |
 //! | ShareAcknowledge | a list of [`Import`] | it only replaces those queues |
 
 use std::collections::BTreeMap;
@@ -22,7 +22,9 @@ use aws_lc_rs::digest::{SHA256, digest};
 
 use super::error_code::ErrorCode;
 use super::mirror::OFFSET_END;
-use crate::limits::{CONSUMER_GROUP_NAME_BYTES_MAX, PROMOTED_TOPICS_MAX, QUEUE_IMAGE_BYTES_MAX};
+use crate::limits::{
+    CONSUMER_GROUP_NAME_BYTES_MAX, PROMOTED_TOPICS_MAX, QUEUE_STATE_SNAPSHOT_BYTES_MAX,
+};
 use crate::model::codec::{
     DecodeError, Reader, put_bytes, put_list, put_option, put_text, read_list,
 };
@@ -75,7 +77,7 @@ impl Memory {
 /// A group's progress in a partition, as a mirror copies it. For a consumer group, that is one
 /// offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Image {
+pub struct StateSnapshot {
     /// All records before this offset are finished.
     pub start: i64,
     /// No record from this offset on is finished.
@@ -95,13 +97,13 @@ pub struct Image {
     pub is_reset: bool,
     /// A queue's unfinished records, in a form that only brokers read. It is empty if `start`
     /// describes the progress completely, or if the records are too many.
-    pub lanes: Vec<u8>,
+    pub levels: Vec<u8>,
 }
 
-impl Image {
+impl StateSnapshot {
     /// The progress of a group that has finished the records before an offset, and no others.
-    pub fn at(start: i64) -> Image {
-        Image { start, seen: start, print: start as u64, ..Image::default() }
+    pub fn at(start: i64) -> StateSnapshot {
+        StateSnapshot { start, seen: start, print: start as u64, ..StateSnapshot::default() }
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
@@ -109,15 +111,15 @@ impl Image {
         out.extend(self.print.to_le_bytes());
         put_option(out, self.copied, |out, print| out.extend(print.to_le_bytes()));
         out.extend([self.has_run, self.is_reset].map(u8::from));
-        put_bytes(out, &self.lanes);
+        put_bytes(out, &self.levels);
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<Image, DecodeError> {
+    fn decode(reader: &mut Reader<'_>) -> Result<StateSnapshot, DecodeError> {
         let mut offset = || match reader.i64()? {
             offset @ 0..OFFSET_END => Ok(offset),
             other => Err(DecodeError::Inconsistent(format!("{other} is no offset"))),
         };
-        Ok(Image {
+        Ok(StateSnapshot {
             start: offset()?,
             seen: offset()?,
             finished: offset()?,
@@ -125,7 +127,7 @@ impl Image {
             copied: reader.option(Reader::u64)?,
             has_run: reader.boolean()?,
             is_reset: reader.boolean()?,
-            lanes: reader.bytes(QUEUE_IMAGE_BYTES_MAX)?.to_vec(),
+            levels: reader.bytes(QUEUE_STATE_SNAPSHOT_BYTES_MAX)?.to_vec(),
         })
     }
 }
@@ -157,26 +159,29 @@ impl Wanted {
 /// The state of the queues that a mirror has asked for, in its order and as many as fit. A queue
 /// has none while the group's settings still decide where it begins.
 #[derive(Debug, Default)]
-pub struct Images(pub Vec<Result<Option<Image>, ErrorCode>>);
+pub struct Snapshots(pub Vec<Result<Option<StateSnapshot>, ErrorCode>>);
 
-impl Images {
+impl Snapshots {
     /// Encodes the value for its tagged field.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put_list(&mut out, &self.0, |out, found| {
             out.extend(found.as_ref().err().map_or(0, |code| code.code()).to_le_bytes());
-            put_option(out, found.iter().flatten().next(), |out, image| image.encode(out));
+            put_option(out, found.iter().flatten().next(), |out, state_snapshot| {
+                state_snapshot.encode(out)
+            });
         });
         out
     }
 
     /// Reads what `encode` wrote.
-    pub fn decode(bytes: &[u8]) -> Result<Images, DecodeError> {
+    pub fn decode(bytes: &[u8]) -> Result<Snapshots, DecodeError> {
         let all = read_list(&mut Reader::new(bytes), QUEUES_PER_REQUEST, |reader| {
-            let (code, image) = (ErrorCode(reader.i16()?), reader.option(Image::decode)?);
-            Ok(if code.is_none() { Ok(image) } else { Err(code) })
+            let (code, state_snapshot) =
+                (ErrorCode(reader.i16()?), reader.option(StateSnapshot::decode)?);
+            Ok(if code.is_none() { Ok(state_snapshot) } else { Err(code) })
         });
-        all.map(Images)
+        all.map(Snapshots)
     }
 }
 
@@ -186,7 +191,7 @@ pub struct Import {
     pub partition: (TopicId, i32),
     /// The fingerprint that the queue must still have to be replaced.
     pub replaces: Option<u64>,
-    pub image: Image,
+    pub state_snapshot: StateSnapshot,
 }
 
 impl Import {
@@ -196,7 +201,7 @@ impl Import {
         put_list(&mut out, all, |out, import| {
             put_partition(out, &import.partition);
             put_option(out, import.replaces, |out, print| out.extend(print.to_le_bytes()));
-            import.image.encode(out);
+            import.state_snapshot.encode(out);
         });
         out
     }
@@ -205,7 +210,7 @@ impl Import {
     pub fn decode_all(bytes: &[u8]) -> Result<Vec<Import>, DecodeError> {
         read_list(&mut Reader::new(bytes), QUEUES_PER_REQUEST, |reader| {
             let (partition, replaces) = (read_partition(reader)?, reader.option(Reader::u64)?);
-            Ok(Import { partition, replaces, image: Image::decode(reader)? })
+            Ok(Import { partition, replaces, state_snapshot: StateSnapshot::decode(reader)? })
         })
     }
 }

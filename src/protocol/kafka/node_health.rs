@@ -18,7 +18,7 @@ pub struct NodeHealth {
     pub is_out_of_date: bool,
     /// Whether the node's deletions have long been waiting for a majority to confirm its settings
     /// and its clock.
-    pub lacks_evidence: bool,
+    pub lacks_barrier_proof: bool,
     /// The running nodes to which this node has no link.
     pub unreached: Vec<u32>,
     /// For how many more milliseconds retention by age spares restored records. It is no problem.
@@ -35,7 +35,7 @@ impl NodeHealth {
     pub fn add(&mut self, other: NodeHealth) {
         self.disk_hangs |= other.disk_hangs;
         self.is_out_of_date |= other.is_out_of_date;
-        self.lacks_evidence |= other.lacks_evidence;
+        self.lacks_barrier_proof |= other.lacks_barrier_proof;
         self.spared_ms = self.spared_ms.max(other.spared_ms);
         self.unreached.extend(other.unreached);
         self.unreached.sort_unstable();
@@ -48,7 +48,7 @@ impl NodeHealth {
         if *self == NodeHealth::default() {
             return directory;
         }
-        let flags = [self.disk_hangs, self.is_out_of_date, self.lacks_evidence];
+        let flags = [self.disk_hangs, self.is_out_of_date, self.lacks_barrier_proof];
         let mut out = flags.map(u8::from).to_vec();
         put_list(&mut out, &self.unreached, |out, node| out.extend(node.to_le_bytes()));
         out.extend(self.spared_ms.to_le_bytes());
@@ -59,11 +59,11 @@ impl NodeHealth {
     /// `None` if the result has no such field.
     pub fn of(directory: &DescribeLogDirsResult) -> Option<NodeHealth> {
         let (flags, rest) = directory.unknown_tagged_fields.get(&TAG)?.split_first_chunk()?;
-        let [disk_hangs, is_out_of_date, lacks_evidence] = flags.map(|flag| flag != 0);
+        let [disk_hangs, is_out_of_date, lacks_barrier_proof] = flags.map(|flag| flag != 0);
         let reader = &mut Reader::new(rest);
         let unreached = read_list(reader, NODES_MAX, Reader::u32).ok()?;
         // The field of release 0.5.0 ends here.
         let spared_ms = reader.u64().unwrap_or(0);
-        Some(NodeHealth { disk_hangs, is_out_of_date, lacks_evidence, unreached, spared_ms })
+        Some(NodeHealth { disk_hangs, is_out_of_date, lacks_barrier_proof, unreached, spared_ms })
     }
 }

@@ -16,33 +16,33 @@ pub struct ReplicaLag {
     pub bytes: u64,
     /// By how many bytes a second the lag has lately shrunk. It is negative if the replica loses
     /// ground, and `None` unless the leader has been bringing it up to date for some seconds.
-    pub gain_per_second: Option<i64>,
+    pub catch_up_per_second: Option<i64>,
 }
 
 impl ReplicaLag {
     /// How long the replica needs to catch up. `None` unless it is known to gain.
     pub fn time_left(self) -> Option<Duration> {
-        let gain = u64::try_from(self.gain_per_second?).ok().filter(|gain| *gain > 0)?;
-        Some(Duration::from_secs(self.bytes.div_ceil(gain)))
+        let rate = u64::try_from(self.catch_up_per_second?).ok().filter(|rate| *rate > 0)?;
+        Some(Duration::from_secs(self.bytes.div_ceil(rate)))
     }
 
     /// Whether the lag has lately grown, although the leader is bringing the replica up to date.
     pub fn loses_ground(self) -> bool {
-        self.gain_per_second.is_some_and(|gain| gain < 0)
+        self.catch_up_per_second.is_some_and(|rate| rate < 0)
     }
 
     /// Adds the field to a replica's state.
     pub fn add_to(self, state: &mut ReplicaState) {
         let mut field = self.bytes.to_be_bytes().to_vec();
-        field.extend(self.gain_per_second.into_iter().flat_map(i64::to_be_bytes));
+        field.extend(self.catch_up_per_second.into_iter().flat_map(i64::to_be_bytes));
         state.unknown_tagged_fields.insert(TAG, Bytes::from(field));
     }
 
     /// Reads the field. `None` if the leader doesn't know the lag, or doesn't tell it.
     pub fn of(state: &ReplicaState) -> Option<ReplicaLag> {
         let (bytes, rest) = state.unknown_tagged_fields.get(&TAG)?.split_first_chunk()?;
-        let gain_per_second = rest.first_chunk().copied().map(i64::from_be_bytes);
-        Some(ReplicaLag { bytes: u64::from_be_bytes(*bytes), gain_per_second })
+        let catch_up_per_second = rest.first_chunk().copied().map(i64::from_be_bytes);
+        Some(ReplicaLag { bytes: u64::from_be_bytes(*bytes), catch_up_per_second })
     }
 }
 
@@ -63,7 +63,7 @@ impl FromIterator<ReplicaLag> for NodeLag {
         let mut node = NodeLag::default();
         for lag in lags.into_iter().filter(|lag| lag.bytes > 0) {
             node.bytes = node.bytes.saturating_add(lag.bytes);
-            if lag.gain_per_second.is_some() {
+            if lag.catch_up_per_second.is_some() {
                 let so_far = if node.is_catching_up { node.time_left } else { lag.time_left() };
                 node.time_left = so_far.zip(lag.time_left()).map(|(one, other)| one.max(other));
                 node.is_catching_up = true;
@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn a_node_needs_as_long_as_its_slowest_replica() {
         let of = |lags: &[(u64, Option<i64>)]| {
-            let lag = |&(bytes, gain_per_second): &_| ReplicaLag { bytes, gain_per_second };
+            let lag = |&(bytes, catch_up_per_second): &_| ReplicaLag { bytes, catch_up_per_second };
             let node = NodeLag::from_iter(lags.iter().map(lag));
             (node.bytes, node.time_left.map(|left| left.as_secs()), node.loses_ground)
         };

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use hutong_core::shard::boundary::access::TlsPeer;
+use hutong_core::shard::peers::admin_call::{self, AdminCall, Change};
 use hutong_core::shard::peers::handshake::own_hello;
 use hutong_core::shard::peers::hello::{Hello, hello_answer};
 use hutong_core::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
-use hutong_core::shard::peers::visit::{self, Change, Visit};
 use hutong_core::shard::peers::wire::Request;
 use hutong_core::shard::{NodeAddress, ShardConfig};
 use hutong_protocol::duplex::{self, Kind, Serial};
@@ -36,21 +36,21 @@ fn takes(node: &mut Node, client: ConnectionId, serial: u32, request: &Request) 
     let answer: Option<Bytes> = node.receive(client).map(|answer| answer.slice(4..));
     match request {
         Request::Hello(_) => hello_answer(&answer.expect("a sentence")).unwrap().is_ok(),
-        Request::Visit(_) => visit::answer(&answer.expect("a sentence")).unwrap().is_ok(),
+        Request::AdminCall(_) => admin_call::answer(&answer.expect("a sentence")).unwrap().is_ok(),
         _ => answer.is_some(),
     }
 }
 
-fn visitor() -> Request<'static> {
-    Request::Hello(Hello::of_visitor(""))
+fn admin_client() -> Request<'static> {
+    Request::Hello(Hello::of_admin_client(""))
 }
 
 fn ends() -> Request<'static> {
-    Request::Visit(Visit::Ends { group: GROUP, from: 0 })
+    Request::AdminCall(AdminCall::Ends { group: GROUP, from: 0 })
 }
 
 fn add_node() -> Request<'static> {
-    Request::Visit(Visit::Change(Change::Add {
+    Request::AdminCall(AdminCall::Change(Change::Add {
         node: NodeId(1),
         host: "localhost".into(),
         port: 7,
@@ -77,14 +77,18 @@ fn a_stranger_is_only_heard_on_the_first_listener_of_an_open_node() {
         for listener in [PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL] {
             let client = node.connect(listener);
             let expected = is_open && listener == PLAINTEXT;
-            assert_eq!(takes(&mut node, client, 0, &visitor()), expected, "{peers:?} {listener:?}");
+            assert_eq!(
+                takes(&mut node, client, 0, &admin_client()),
+                expected,
+                "{peers:?} {listener:?}"
+            );
             assert!(!expected || takes(&mut node, client, 1, &ends()));
             let abrupt = node.connect(listener);
             node.send(abrupt, &peer_frame(0, &ends()));
             assert!(node.receive(abrupt).is_none(), "a visit needs a hello");
         }
         let other_node = node.open(0, PLAINTEXT, HOST, Some(TlsPeer::Node));
-        assert!(takes(&mut node, other_node, 0, &visitor()));
+        assert!(takes(&mut node, other_node, 0, &admin_client()));
         assert!(takes(&mut node, other_node, 1, &ends()));
         let denial = node.cluster.audit.iter().find(|event| event.kind == "denial").unwrap();
         assert!(denial.failure.as_ref().unwrap().contains("a node's certificate"), "{denial:?}");
@@ -97,7 +101,7 @@ fn a_plain_listener_behind_a_secured_one_is_only_for_clients() {
     assert_eq!(node.config.access.listeners[2].protocol, Protocol::Plaintext);
     for listener in [PLAINTEXT, SASL_PLAINTEXT] {
         let client = node.connect(listener);
-        assert!(!takes(&mut node, client, 0, &visitor()));
+        assert!(!takes(&mut node, client, 0, &admin_client()));
     }
 }
 
@@ -114,13 +118,13 @@ fn a_node_that_waits_for_its_cluster_takes_only_a_certified_node_as_one() {
         assert!(!takes(&mut node, client, 0, &hello));
     }
     // A user's rights are in the catalog, so it is sent away like any client, without a denial.
-    for request in [&hello, &visitor()] {
+    for request in [&hello, &admin_client()] {
         let root = node.client("root");
         node.send(root, &peer_frame(0, request));
         assert_eq!(node.receive(root), None);
     }
     let stranger = node.connect(PLAINTEXT);
-    assert!(!takes(&mut node, stranger, 0, &visitor()));
+    assert!(!takes(&mut node, stranger, 0, &admin_client()));
     let certified = node.open(0, PLAINTEXT, HOST, Some(TlsPeer::Node));
     assert!(takes(&mut node, certified, 0, &hello));
 }
@@ -136,7 +140,7 @@ fn a_shard_that_has_no_catalog_yet_lets_no_stranger_past_the_acls() {
             Some(user) => node.client_at(shard, user),
             None => node.open(shard, PLAINTEXT, HOST, None),
         };
-        node.send(client, &peer_frame(0, &visitor()));
+        node.send(client, &peer_frame(0, &admin_client()));
         let place = JournalPlace { group: RaftGroupId(shard as u32), ..PLACE };
         node.send(client, &peer_frame(1, &Request::Journal(JournalQuestion::Held(place))));
         node.pass(2000);
@@ -147,14 +151,14 @@ fn a_shard_that_has_no_catalog_yet_lets_no_stranger_past_the_acls() {
 }
 
 #[test]
-fn each_request_of_a_visitor_needs_its_right_on_the_cluster() {
+fn each_request_of_an_admin_client_needs_its_right_on_the_cluster() {
     let join =
-        Visit::Join { cluster_id: "test".into(), node: NodeId(1), level: FeatureLevel::NEWEST };
+        AdminCall::Join { cluster_id: "test".into(), node: NodeId(1), level: FeatureLevel::NEWEST };
     for (right, request) in [
         (ALTER, add_node()),
-        (ALTER, Request::Visit(Visit::Raise { to: FeatureLevel::NEWEST })),
+        (ALTER, Request::AdminCall(AdminCall::Raise { to: FeatureLevel::NEWEST })),
         (CLUSTER_ACTION, ends()),
-        (CLUSTER_ACTION, Request::Visit(join)),
+        (CLUSTER_ACTION, Request::AdminCall(join)),
         (CLUSTER_ACTION, Request::Journal(JournalQuestion::Entry(PLACE))),
         (CLUSTER_ACTION, Request::Journal(JournalQuestion::Held(PLACE))),
         (CLUSTER_ACTION, Request::Journal(JournalQuestion::Led(PLACE, Term(0)))),
@@ -166,7 +170,7 @@ fn each_request_of_a_visitor_needs_its_right_on_the_cluster() {
         node.enable_acls();
         node.grant(&[allow("eve", ALL, Cluster), deny("eve", right, Cluster)]);
         node.grant(&[allow("ann", DESCRIBE, Cluster), allow("ann", right, Cluster)]);
-        if matches!(request, Request::Visit(_)) {
+        if matches!(request, Request::AdminCall(_)) {
             let eve = node.client("eve");
             node.send(eve, &peer_frame(0, &request));
             assert!(node.receive(eve).is_none(), "without a hello: {request:?}");
@@ -175,7 +179,7 @@ fn each_request_of_a_visitor_needs_its_right_on_the_cluster() {
         for (user, may) in [("eve", false), ("ann", true)] {
             assert_eq!(node.cluster.journal_writes, writes);
             let client = node.client(user);
-            assert!(takes(&mut node, client, 0, &visitor()));
+            assert!(takes(&mut node, client, 0, &admin_client()));
             assert!(takes(&mut node, client, 1, &Request::Layout));
             assert_eq!(takes(&mut node, client, 2, &request), may, "{user}: {request:?}");
         }
@@ -191,7 +195,7 @@ fn a_super_user_is_no_node() {
         Request::Mark { level: FeatureLevel::NEWEST },
     ] {
         let root = node.client("root");
-        assert!(takes(&mut node, root, 0, &visitor()));
+        assert!(takes(&mut node, root, 0, &admin_client()));
         assert!(!takes(&mut node, root, 1, &request), "{request:?}");
     }
 }
@@ -202,7 +206,7 @@ fn a_refused_or_unfinished_login_opens_nothing() {
     node.must(&put_user("root", SHA_256, PASSWORD));
     let writes = node.cluster.journal_writes;
     for client in [node.connect(PLAINTEXT), node.client("eve"), node.challenged("root").0] {
-        for (serial, request) in (0..).zip([visitor(), add_node(), Request::Layout]) {
+        for (serial, request) in (0..).zip([admin_client(), add_node(), Request::Layout]) {
             node.send(client, &peer_frame(serial, &request));
             node.cluster.run_until_idle();
         }
@@ -215,7 +219,7 @@ fn a_refused_or_unfinished_login_opens_nothing() {
 }
 
 #[test]
-fn a_visit_ends_with_the_right_the_user_or_the_session() {
+fn an_admin_connection_ends_with_the_right_the_user_or_the_session() {
     type End = fn(&mut Node);
     let ends: [(&str, &str, End); 3] = [
         (SHA_256, PASSWORD, |node| node.grant(&[deny("ann", DESCRIBE, Cluster)])),
@@ -226,17 +230,19 @@ fn a_visit_ends_with_the_right_the_user_or_the_session() {
         let mut node = Node::guarded().with_ann();
         node.grant(&[allow("ann", DESCRIBE, Cluster)]);
         let ann = node.session(mechanism, "ann", secret).unwrap();
-        assert!(takes(&mut node, ann, 0, &visitor()) && takes(&mut node, ann, 1, &Request::Layout));
+        assert!(
+            takes(&mut node, ann, 0, &admin_client()) && takes(&mut node, ann, 1, &Request::Layout)
+        );
         end(&mut node);
         assert!(!takes(&mut node, ann, 2, &Request::Layout), "{mechanism}");
     }
 }
 
 #[test]
-fn turning_acls_on_ends_the_visit_of_a_stranger() {
+fn turning_acls_on_ends_the_admin_connection_of_a_stranger() {
     let mut node = Node::start();
     let stranger = node.connect(PLAINTEXT);
-    assert!(takes(&mut node, stranger, 0, &visitor()));
+    assert!(takes(&mut node, stranger, 0, &admin_client()));
     node.enable_acls();
     assert!(!takes(&mut node, stranger, 1, &Request::Journal(JournalQuestion::Held(PLACE))));
 }
@@ -246,7 +252,7 @@ fn turning_acls_on_ends_the_visit_of_a_stranger() {
 fn acls_and_a_second_node_only_go_together_with_peer_security() {
     let mut node = Node::start();
     let root = node.client("root");
-    assert!(takes(&mut node, root, 0, &visitor()) && takes(&mut node, root, 1, &add_node()));
+    assert!(takes(&mut node, root, 0, &admin_client()) && takes(&mut node, root, 1, &add_node()));
     let refusal = format!("{:?}", node.ask_as("root", &set(Cluster, AUTHORIZER, "true")));
     assert!(refusal.contains("--peer-"), "{refusal}");
     node.config.access.peers = PeerSecurity::Required;

@@ -301,14 +301,14 @@ fn a_long_poll_gets_no_records_of_a_forbidden_topic() {
 
 #[test]
 fn a_mirror_must_be_allowed_to_write_and_to_alter_the_settings() {
-    use hutong_protocol::kafka::mirror::{Excerpt, MIRROR_ACKS};
+    use hutong_protocol::kafka::mirror::{CopiedRange, MIRROR_ACKS};
     use hutong_protocol::model::MIRROR_SOURCE;
     let mut node = Node::guarded();
     node.must(&create_topic("copy", 1, 1, &[(MIRROR_SOURCE, "elsewhere")]));
-    let (mut request, mut excerpt) =
-        (produce(&["copy"], 1).with_acks(MIRROR_ACKS), Excerpt::new(0, 0));
-    excerpt.add_marker(4, 0);
-    request.topic_data[0].partition_data[0].records = Some(excerpt.finish());
+    let (mut request, mut copied_range) =
+        (produce(&["copy"], 1).with_acks(MIRROR_ACKS), CopiedRange::new(0, 0));
+    copied_range.add_marker(4, 0);
+    request.topic_data[0].partition_data[0].records = Some(copied_range.finish());
     for (user, right, end) in
         [("bob", ALTER_CONFIGS, 0), ("ann", WRITE, 0), ("ann", ALTER_CONFIGS, 5)]
     {
@@ -322,7 +322,9 @@ fn a_mirror_must_be_allowed_to_write_and_to_alter_the_settings() {
 #[test]
 fn the_fields_of_a_mirror_need_their_rights() {
     use hutong_protocol::kafka::error_code::ErrorCode;
-    use hutong_protocol::kafka::mirror_fields::{Image, Images, Import, MIRROR_TAG, Wanted};
+    use hutong_protocol::kafka::mirror_fields::{
+        Import, MIRROR_TAG, Snapshots, StateSnapshot, Wanted,
+    };
     use hutong_protocol::model::{MIRROR_SOURCE, ids::TopicId};
     use kafka_protocol::messages::{self as kafka, alter_share_group_offsets_request as alter};
     let mut node = Node::guarded();
@@ -335,8 +337,11 @@ fn the_fields_of_a_mirror_need_their_rights() {
     let wanted = field(Wanted { group: "g".into(), partitions: vec![partition] }.encode());
     let read =
         kafka::DescribeShareGroupOffsetsRequest::default().with_unknown_tagged_fields(wanted);
-    let imports =
-        Import::encode_all(&[Import { partition, replaces: Some(0), image: Image::at(0) }]);
+    let imports = Import::encode_all(&[Import {
+        partition,
+        replaces: Some(0),
+        state_snapshot: StateSnapshot::at(0),
+    }]);
     let write = kafka::ShareAcknowledgeRequest::default().with_group_id(Some(text("g")));
     let (write, ann) = (write.with_unknown_tagged_fields(field(imports)), node.client("ann"));
     let (group, topic) =
@@ -348,11 +353,11 @@ fn the_fields_of_a_mirror_need_their_rights() {
         (ALTER_CONFIGS, Topic("copy"), (None, ErrorCode::NONE)),
     ] {
         node.grant(&[allow("ann", right, on)]);
-        let mut images =
-            Images::decode(&node.ask(ann, 0, &read).unknown_tagged_fields[&MIRROR_TAG]).unwrap();
+        let mut state_snapshots =
+            Snapshots::decode(&node.ask(ann, 0, &read).unknown_tagged_fields[&MIRROR_TAG]).unwrap();
         let told = node.ask(ann, 1, &write);
         let code = told.responses.first().map_or(told.error_code, |it| it.partitions[0].error_code);
-        assert_eq!((images.0.remove(0).err(), ErrorCode(code)), expected);
+        assert_eq!((state_snapshots.0.remove(0).err(), ErrorCode(code)), expected);
     }
     let denied = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.code();
     let read = kafka::DescribeAclsRequest::default().with_unknown_tagged_fields(field(vec![0; 8]));

@@ -9,7 +9,7 @@ mod settings;
 
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::Cluster;
@@ -24,7 +24,9 @@ fn three_nodes(level: FeatureLevel) -> Cluster {
 
 fn raise(cluster: &mut Cluster) {
     let controller = cluster.leader_of_group(CATALOG_GROUP);
-    cluster.visit(controller, &Visit::Raise { to: FeatureLevel::NEWEST }).expect("it rises");
+    cluster
+        .admin_call(controller, &AdminCall::Raise { to: FeatureLevel::NEWEST })
+        .expect("it rises");
     cluster.run_ms(200);
 }
 

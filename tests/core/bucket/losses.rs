@@ -2,7 +2,7 @@
 
 use crate::bucket::*;
 use hutong_core::shard::boundary::bucket::{BucketEvent, BucketState};
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 
 const KEPT: (&str, &str) = ("local.retention.ms", "-1");
 
@@ -135,7 +135,7 @@ fn records_that_only_a_follower_has_are_uploaded_again() {
     cluster.set_bucket(2, BucketState::Ready { owner: OWNER });
     rest(cluster);
     for name in lost.keys() {
-        cluster.visit(0, &Visit::Lost { group: name.group, number: name.number }).unwrap();
+        cluster.admin_call(0, &AdminCall::Lost { group: name.group, number: name.number }).unwrap();
     }
     assert_reach_the_bucket(cluster, 200);
 }

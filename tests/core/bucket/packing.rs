@@ -2,7 +2,7 @@
 
 use crate::bucket::*;
 use hutong_core::shard::boundary::bucket::BucketState;
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_protocol::limits::PACKS_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::transactions::{Producer as Transactional, Protocol};
@@ -142,7 +142,9 @@ fn trap_a_removed_pack_is_named_and_uploaded_again_while_the_disk_has_its_record
         fill(cluster, T, 0..100);
         rest(cluster);
         let (name, pack) = cluster.bucket.objects.pop_first().unwrap();
-        cluster.visit(0, &Visit::Lost { group: RaftGroupId(0), number: name.number }).unwrap();
+        cluster
+            .admin_call(0, &AdminCall::Lost { group: RaftGroupId(0), number: name.number })
+            .unwrap();
         cluster.configure(Some("t"), "local.retention.ms", "-1");
         rest(cluster);
         cluster.assert_said(0, &format!("the object {name} is missing"));

@@ -5,7 +5,7 @@ use hutong_protocol::kafka::bucket_fields::TieredSize;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share::Verdict::Reject;
 use hutong_testkit::admin::{On, set};
-use hutong_testkit::fetch_session::{in_session, news};
+use hutong_testkit::fetch_session::{changes, in_session};
 use hutong_testkit::requests::{fetch_from, leader_epochs};
 use hutong_testkit::shares::Worker;
 
@@ -28,10 +28,10 @@ fn trap_a_session_is_answered_with_its_hot_partition_and_then_gets_the_cold_one_
     cluster.bucket.delay_ms = 2000;
     let first = cluster.send(0, 12, &in_session(0, 0, &[(0, 0), (1, 0)]));
     let answer = first.within(cluster, 5).expect("it doesn't wait for the bucket");
-    assert_eq!(news(&answer), "0: 0..100, 1: 0..1 +1");
+    assert_eq!(changes(&answer), "0: 0..100, 1: 0..1 +1");
     cluster.run_ms(3000);
     let next = cluster.send_on(first.connection, 12, &in_session(answer.session_id, 1, &[(1, 1)]));
-    let told = news(&next.within(cluster, 5).expect("the block has come"));
+    let told = changes(&next.within(cluster, 5).expect("the block has come"));
     assert!(told.starts_with("0: 0..100 +"), "{told}");
 }
 

@@ -12,7 +12,7 @@ fn log(cluster: &Cluster) -> &Log {
 /// A node with 20 topics that have a record each, and 20 groups. A step has one item.
 fn with_small_steps() -> Cluster {
     let mut cluster = Cluster::start_with(1, |_, config| {
-        (config.step_items, config.checkpoint_bytes) = (1, 800_000);
+        (config.slice_items, config.checkpoint_bytes) = (1, 800_000);
     });
     for name in (10..30).map(|number| number.to_string()) {
         cluster.create_topic(&name, 1);
@@ -35,7 +35,7 @@ fn a_checkpoint_in_steps_has_the_state_of_its_first_step() {
     for group in ["29", "new"] {
         cluster.call_within(0, 8, &commit(group, &["29"], 2), 100);
     }
-    assert!(log(&cluster).checkpoint.has_steps());
+    assert!(log(&cluster).checkpoint.has_time_slices());
     cluster.run_ms(500);
     let [wanted, written] = [&at_once, cluster.disk(0).checkpoint.as_ref().unwrap()].map(|bytes| {
         let mut read = checkpoint::decode(bytes).unwrap();

@@ -1,6 +1,6 @@
 //! Tests when the cluster moves leaders by their load, and when it leaves them alone.
 
-use hutong_core::shard::peers::visit::Change;
+use hutong_core::shard::peers::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};
@@ -80,9 +80,9 @@ fn leaders_leave_an_overloaded_shard_after_a_minute_and_stay_for_ten_more() {
     load(cluster, 30, |_| [MUCH; 3]);
     assert_eq!((led_partitions(cluster), moves(cluster)), ([1, 1, 1], 2));
     let decider = cluster.shard(controller(cluster)).unwrap();
-    assert_eq!((decider.numbers().leader_moves, decider.pulse().balancer_moves.len()), (2, 2));
+    assert_eq!((decider.numbers().leader_moves, decider.stats().balancer_moves.len()), (2, 2));
     let why = "shard 0 of node 0 wrote 173.3 kB/s as a leader, and the average shard 57.8 kB/s";
-    assert_eq!(decider.pulse().balancer_moves[0].why, why);
+    assert_eq!(decider.stats().balancer_moves[0].why, why);
     // Now each topic is busy enough by itself, and one has twice the traffic of the others.
     cluster.set(None, BUSY, "1").expect("it is set");
     load(cluster, 600, |second| [4, 2, 2].map(|share| share * (5000 + second as usize % 7 * 500)));

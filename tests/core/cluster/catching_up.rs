@@ -119,7 +119,7 @@ fn catch_up_by_entries_of(bytes: usize, read_ms: u64) {
 }
 
 #[test]
-fn a_tail_that_ends_within_an_entry_of_the_new_leader_is_cut_off() {
+fn a_tail_that_ends_within_an_entry_of_the_new_leader_is_truncated() {
     let (mut cluster, old, _) = with_small_caches();
     assert_eq!(cluster.produce(old, "t", -1), Outcome::At(0));
     cluster.cut_off(old, true);

@@ -64,13 +64,13 @@ fn different_damage_in_the_last_entries_of_both_copies_loses_nothing() {
 }
 
 #[test]
-fn damage_is_cut_off_once_all_voters_have_no_copy() {
+fn damage_is_truncated_once_all_voters_have_no_copy() {
     let (mut cluster, [leader, follower, behind]) = crashed();
     let position = cluster.position_of(leader, 14);
     FLIP(&mut cluster, leader, position);
     cluster.lose(follower, position);
     assert_eq!(cluster.repair_at_start(follower, leader), Some(Ok(Repaired::Nothing)));
-    assert_eq!(cluster.repair_from_any(follower, &[leader, behind]), Some(Ok(Repaired::CutOff)));
+    assert_eq!(cluster.repair_from_any(follower, &[leader, behind]), Some(Ok(Repaired::Truncated)));
     assert_serves(&mut cluster, follower, 14);
     assert!(matches!(cluster.repair_at_start(leader, behind), Some(Ok(Repaired::Entries(_)))));
     assert_serves(&mut cluster, leader, 15);
@@ -79,7 +79,8 @@ fn damage_is_cut_off_once_all_voters_have_no_copy() {
 
 #[test]
 fn a_last_entry_that_the_vote_files_know_needs_no_leader_for_its_repair_or_its_cut() {
-    for (damaged, outcome, records) in [(2, Repaired::Entries(1), 10), (3, Repaired::CutOff, 9)] {
+    for (damaged, outcome, records) in [(2, Repaired::Entries(1), 10), (3, Repaired::Truncated, 9)]
+    {
         let (mut cluster, ..) = three();
         cluster.run_ms(4000);
         let position = cluster.position_of(0, 9);
@@ -135,7 +136,7 @@ fn unreadable_blocks_in_a_header_an_entry_and_unused_space_keep_no_node_from_sta
 }
 
 #[test]
-fn a_replica_with_a_damaged_checkpoint_and_a_trimmed_journal_is_filled() {
+fn a_replica_with_a_damaged_checkpoint_and_a_trimmed_journal_gets_a_snapshot() {
     let mut cluster = Cluster::with_topic_and(3, |_, config| config.segment_bytes = 64 << 10);
     produce(&mut cluster, 0, 30);
     cluster.stop(2);
@@ -147,7 +148,7 @@ fn a_replica_with_a_damaged_checkpoint_and_a_trimmed_journal_is_filled() {
 
 /// The leader remembers up to which index the node had its entries, and old ones lie there now.
 #[test]
-fn entries_that_were_cut_off_and_are_back_at_a_start_are_never_committed() {
+fn entries_that_were_truncated_and_are_back_at_a_start_are_never_committed() {
     for later_records in [0, 2] {
         let (mut cluster, old, others) = cut_off_with(5, 0);
         let stale = cluster.copy_disk(old);

@@ -2,7 +2,7 @@
 
 use crate::cluster::settled::{offsets, put, put_into};
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::visit::Change;
+use hutong_core::shard::peers::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::{Cluster, Outcome};
 
@@ -95,7 +95,7 @@ fn a_restart_behind_the_round_does_not_forget_the_journal() {
 }
 
 #[test]
-fn a_member_that_restarts_keeps_no_spares_from_its_first_seconds_on() {
+fn a_member_that_restarts_keeps_no_recycled_segments_from_its_first_seconds_on() {
     let mut cluster = with_secret(3, &DEADLINE);
     cluster.run_ms(1000);
     cluster.kill(2);
@@ -106,7 +106,7 @@ fn a_member_that_restarts_keeps_no_spares_from_its_first_seconds_on() {
 }
 
 #[test]
-fn a_journal_that_is_given_up_for_a_snapshot_reuses_none_of_its_files() {
+fn a_journal_that_is_discarded_for_a_snapshot_reuses_none_of_its_files() {
     for is_trimmed in [false, true] {
         let mut cluster = Cluster::with_topic_and(3, |_, config| config.segment_bytes = 1 << 20);
         let leader = cluster.leader();
@@ -121,7 +121,7 @@ fn a_journal_that_is_given_up_for_a_snapshot_reuses_none_of_its_files() {
         }
         assert_eq!(cluster.first_segment(leader) > 0, is_trimmed);
         cluster.stop(2);
-        cluster.give_up_journal(2);
+        cluster.discard_journal(2);
         cluster.hang(2, |output| matches!(output, Output::SetErasing { .. }));
         cluster.restart(2);
         cluster.run_until(|cluster| !cluster.is_marked(2));
@@ -134,7 +134,7 @@ fn a_journal_that_is_given_up_for_a_snapshot_reuses_none_of_its_files() {
 }
 
 #[test]
-fn a_member_without_a_catalog_makes_no_spare_of_a_segment_that_it_trims() {
+fn a_member_without_a_catalog_does_not_recycle_a_segment_that_it_trims() {
     const GROUP: RaftGroupId = RaftGroupId(1);
     let mut cluster = Cluster::start_with(3, |_, config| {
         (config.groups, config.segment_bytes) = (2, 1 << 20);
@@ -151,7 +151,7 @@ fn a_member_without_a_catalog_makes_no_spare_of_a_segment_that_it_trims() {
     (0..10).for_each(|_| put_into(&mut cluster, "plain", "filler", Some(&[1; 300_000])));
     cluster.run_coarsely_ms(15_000);
     cluster.stop(2);
-    cluster.give_up_journal(2);
+    cluster.discard_journal(2);
     cluster.stall_group(2, Some(RaftGroupId(0)));
     cluster.hang(2, |it| {
         matches!(

@@ -2,7 +2,7 @@
 
 use hutong_core::shard::boundary::access::TlsPeer;
 use hutong_core::shard::input::Input;
-use hutong_core::shard::peers::visit::{Change, Visit};
+use hutong_core::shard::peers::admin_call::{AdminCall, Change};
 use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
 use hutong_protocol::limits::JOURNAL_ENTRIES_IN_FLIGHT_MAX;
@@ -202,12 +202,12 @@ fn a_node_that_misses_a_change_steps_back_until_it_has_caught_up() {
 #[test]
 fn a_node_that_may_lack_a_users_rights_says_so_and_does_not_blame_the_user() {
     let mut cluster = Cluster::start_with(5, |_, config| add_listeners(config));
-    let visit_as_root = |cluster: &mut Cluster| {
+    let call_as_root = |cluster: &mut Cluster| {
         let connection = cluster.connect_from(HOST, 4, SSL);
         cluster.tell(4, Input::Secured { connection, peer: TlsPeer::User("root".into()) });
-        cluster.visit_on(connection, &Visit::Ends { group: RaftGroupId(0), from: 0 })
+        cluster.admin_call_on(connection, &AdminCall::Ends { group: RaftGroupId(0), from: 0 })
     };
-    assert_eq!(visit_as_root(&mut cluster), Ok(()));
+    assert_eq!(call_as_root(&mut cluster), Ok(()));
     // After a cut, the leader sends no second entry before the first one is on the node's disk.
     cluster.cut_off(4, true);
     cluster.run_coarsely_ms(12_000);
@@ -218,11 +218,11 @@ fn a_node_that_may_lack_a_users_rights_says_so_and_does_not_blame_the_user() {
     assert_eq!(answer.entries[0].error_code, 0);
     cluster.run_coarsely_ms(7000);
     assert!(cluster.snapshot(4).is_out_of_date, "{:#?}", cluster.log_of(4));
-    let refusal = visit_as_root(&mut cluster).expect_err("its rights may be gone");
+    let refusal = call_as_root(&mut cluster).expect_err("its rights may be gone");
     assert!(refusal.contains("this node is out of date"), "{refusal}");
     cluster.stall_group(4, None);
     cluster.run_coarsely_ms(12_000);
-    assert_eq!(visit_as_root(&mut cluster), Ok(()));
+    assert_eq!(call_as_root(&mut cluster), Ok(()));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
-use hutong_testkit::fetch_session::{in_session, news};
+use hutong_testkit::fetch_session::{changes, in_session};
 use hutong_testkit::{Call, Cluster};
 
 fn answer(cluster: &mut Cluster, call: Call<FetchRequest>) -> FetchResponse {
@@ -22,16 +22,16 @@ fn idle_partitions_of_a_session_tell_that_their_leader_has_changed() {
     cluster.run_ms(5);
     cluster.cut_off(old, true);
     cluster.run_ms(3000);
-    assert_eq!(news(&answer(&mut cluster, poll)), "0: NOT_LEADER_OR_FOLLOWER");
+    assert_eq!(changes(&answer(&mut cluster, poll)), "0: NOT_LEADER_OR_FOLLOWER");
 
     let new = (0..3).find(|node| *node != old && cluster.leads(*node)).expect("a new leader");
     let asked = cluster.send(new, 12, &in_session(resting.1, 1, &[]));
-    assert_eq!(news(&answer(&mut cluster, asked)), "FETCH_SESSION_ID_NOT_FOUND");
+    assert_eq!(changes(&answer(&mut cluster, asked)), "FETCH_SESSION_ID_NOT_FOUND");
     cluster.cut_off(old, false);
     cluster.run_ms(500);
     let asked = cluster.send_on(resting.0, 12, &in_session(resting.1, 1, &[]));
     let response = answer(&mut cluster, asked);
-    assert_eq!(news(&response), "0: NOT_LEADER_OR_FOLLOWER");
+    assert_eq!(changes(&response), "0: NOT_LEADER_OR_FOLLOWER");
     let leader = response.responses[0].partitions[0].current_leader.leader_id.0;
     assert_eq!((leader, response.session_id), (new as i32 * 1000, resting.1));
 }

@@ -115,7 +115,7 @@ fn a_snapshot_that_stands_still_does_not_keep_the_leaders_disk_full() {
 }
 
 #[test]
-fn a_node_leads_again_when_the_entries_that_needed_another_segment_were_cut_off() {
+fn a_node_leads_again_when_the_entries_that_needed_another_segment_were_truncated() {
     let mut cluster = Cluster::with_topic_and(3, |_, config| config.segment_bytes = 256 << 10);
     let value = vec![7; 100_000];
     cluster.fill_with(0, -1, &value, 0..1);

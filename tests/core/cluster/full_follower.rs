@@ -266,7 +266,7 @@ fn a_follower_hears_of_a_deleted_topic_in_one_group_though_group_0_is_full_too()
         (0..16).for_each(|_| _ = put(&mut cluster, "t", 0));
         if restarts {
             cluster.kill(SMALL);
-            cluster.give_up_journal(SMALL);
+            cluster.discard_journal(SMALL);
             cluster.restart(SMALL);
             wait(&mut cluster, 3);
         }

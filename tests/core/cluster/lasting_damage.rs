@@ -5,7 +5,7 @@ use crate::cluster::settled::{put_into, restart_keeping};
 use hutong_core::shard::boundary::files::{FileQuestion, GroupFile};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::READ_CHUNK_BYTES;
@@ -201,7 +201,7 @@ fn a_bad_sector_is_repaired_for_a_member_that_catches_up_or_gets_a_snapshot() {
         let (mut cluster, leader, [away, whole]) = filled(0);
         cluster.kill(away);
         if needs_snapshot {
-            cluster.give_up_journal(away);
+            cluster.discard_journal(away);
         }
         cluster.fill_with(leader, -1, &[b'x'; 6000], RECORDS..RECORDS + 60);
         // The head of one entry, and the rest of another.
@@ -310,7 +310,9 @@ fn a_long_row_of_damaged_entries_that_the_others_still_have_is_repaired_without_
 fn fail_backup_read(cluster: &mut Cluster, file: GroupFile) {
     cluster.hang(0, |output| matches!(output, Output::ReadFiles { .. }));
     let question = FileQuestion::Read { file, at: 0, bytes: 1 << 20 };
-    cluster.visit(0, &Visit::Files { group: RaftGroupId(0), question }).expect_err("it hangs");
+    cluster
+        .admin_call(0, &AdminCall::Files { group: RaftGroupId(0), question })
+        .expect_err("it hangs");
     let [Output::ReadFiles { reply, .. }] = cluster.take_hanging(0)[..] else { panic!("no read") };
     cluster.tell(0, Input::FilesRead { reply, result: Err("a bad sector".into()) });
     cluster.run_ms(1000);

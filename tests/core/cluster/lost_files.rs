@@ -1,7 +1,7 @@
 //! Tests nodes that come back with files of a group that are missing, or older than the rest.
 
 use crate::cluster::older_copies::{produce, three};
-use hutong_core::shard::peers::visit::Change;
+use hutong_core::shard::peers::admin_call::Change;
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::{Cluster, Disk, Outcome};
 
@@ -32,7 +32,7 @@ fn lose(cluster: &mut Cluster, node: usize, fault: Fault, old: Disk) {
 }
 
 #[test]
-fn a_replica_that_has_lost_files_elects_no_node_that_is_behind_and_is_filled() {
+fn a_replica_that_has_lost_files_elects_no_node_that_is_behind_and_gets_a_snapshot() {
     for (line, fault) in FAULTS {
         let (mut cluster, whole, [behind, emptied]) = three();
         let old = cluster.copy_disk(emptied);
@@ -65,7 +65,7 @@ fn a_replica_that_has_lost_files_elects_no_node_that_is_behind_and_is_filled() {
 
 /// The lost vote may have elected a later leader, of which this one knows nothing.
 #[test]
-fn a_replica_without_its_vote_is_only_filled_by_a_leader_that_commits_without_it() {
+fn a_replica_without_its_vote_only_gets_a_snapshot_from_a_leader_that_commits_without_it() {
     let (mut cluster, leader, [other, emptied]) = three();
     lose(&mut cluster, emptied, FAULTS[0].1, Disk::default());
     // The leader still hears this node, but commits nothing.
@@ -82,7 +82,7 @@ fn a_replica_without_its_vote_is_only_filled_by_a_leader_that_commits_without_it
 }
 
 #[test]
-fn no_voter_leaves_while_another_one_waits_to_be_filled() {
+fn no_voter_leaves_while_another_one_waits_for_a_snapshot() {
     let (mut cluster, leader, [leaving, emptied]) = three();
     lose(&mut cluster, emptied, FAULTS[0].1, Disk::default());
     cluster.stall_disk(emptied, true);

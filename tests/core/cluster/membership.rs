@@ -8,7 +8,7 @@ use hutong_core::metadata::layout::room::DiskUse;
 use hutong_core::shard::input::{DiskSpace, Input};
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::visit::Change;
+use hutong_core::shard::peers::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId};
 use hutong_testkit::requests::{create_topic, metadata};
@@ -178,7 +178,8 @@ fn a_leaving_node_that_has_deleted_the_catalog_gets_it_again() {
     let (mut cluster, _) = with_only_copy();
     begin_removal(&mut cluster);
     cluster.kill(LEAVER);
-    let checkpoint = hutong_core::shard::log::marker::marker(CATALOG_GROUP, None).into();
+    let checkpoint =
+        hutong_core::shard::log::in_progress::in_progress_file(CATALOG_GROUP, None).into();
     cluster.carry_out(LEAVER, Output::RemoveGroup { group: CATALOG_GROUP, checkpoint });
     cluster.restart(LEAVER);
     assert_eq!(cluster.groups_of(LEAVER), 1);

@@ -3,7 +3,7 @@
 use crate::cluster::failed_links::lone_partition_on;
 use crate::cluster::settled::bring_back;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::mirror::{Excerpt, MIRROR_ACKS};
+use hutong_protocol::kafka::mirror::{CopiedRange, MIRROR_ACKS};
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::record_batch::{
     self, Producer, build_batch, set_base_offset_and_epoch,
@@ -29,14 +29,14 @@ fn cluster(nodes: usize) -> Cluster {
 }
 
 /// A batch with one record at each of these offsets.
-fn excerpt(from: i64, offsets: &[i64], value_bytes: usize) -> Vec<u8> {
-    let mut excerpt = Excerpt::new(from, 0);
+fn copied_range(from: i64, offsets: &[i64], value_bytes: usize) -> Vec<u8> {
+    let mut copied_range = CopiedRange::new(from, 0);
     for offset in offsets {
         let mut batch = build_batch(&[(None, &vec![1; value_bytes][..])], 5, Producer::NONE);
         set_base_offset_and_epoch(&mut batch, *offset, 40);
-        excerpt.add(&batch);
+        copied_range.add(&batch);
     }
-    excerpt.finish().to_vec()
+    copied_range.finish().to_vec()
 }
 
 fn send_with(cluster: &mut Cluster, acks: i16, bytes: Vec<u8>) -> ErrorCode {
@@ -70,12 +70,12 @@ fn read(cluster: &mut Cluster, mut next: i64) -> Result<Vec<i64>, ErrorCode> {
 }
 
 /// Returns the offsets.
-fn fill(cluster: &mut Cluster, excerpts: i64, value_bytes: usize) -> Vec<i64> {
+fn fill(cluster: &mut Cluster, copied_ranges: i64, value_bytes: usize) -> Vec<i64> {
     let mut all = Vec::new();
-    for nth in 0..excerpts {
+    for nth in 0..copied_ranges {
         let offsets = [0, 1, 8, 64].map(|it| FIRST + 256 * nth + it);
         let from = all.last().map_or(0, |last| last + 1);
-        assert_eq!(send(cluster, excerpt(from, &offsets, value_bytes)), ErrorCode::NONE);
+        assert_eq!(send(cluster, copied_range(from, &offsets, value_bytes)), ErrorCode::NONE);
         all.extend(offsets);
     }
     cluster.run_ms(11_000);
@@ -84,11 +84,11 @@ fn fill(cluster: &mut Cluster, excerpts: i64, value_bytes: usize) -> Vec<i64> {
 
 #[test]
 fn gaps_stay_in_kept_segments_in_copies_and_on_a_node_that_was_away() {
-    for (excerpts, value_bytes, is_kept) in [(100, 16_000, true), (1400, 10, false)] {
+    for (copied_ranges, value_bytes, is_kept) in [(100, 16_000, true), (1400, 10, false)] {
         let mut cluster = cluster(3);
         cluster.kill(0);
         cluster.run_ms(3000);
-        let all = fill(&mut cluster, excerpts, value_bytes);
+        let all = fill(&mut cluster, copied_ranges, value_bytes);
         let files = cluster.dense_files(cluster.leader());
         assert!(files.values().any(|it| it.starts_with(b"HTJS") == is_kept));
         assert_eq!(read(&mut cluster, 0).unwrap(), all);
@@ -112,27 +112,30 @@ fn a_kept_segment_notices_a_damaged_offset_behind_a_gap() {
 }
 
 #[test]
-fn an_excerpt_is_only_written_where_the_log_ends_and_only_if_it_is_whole() {
+fn a_copied_range_is_only_written_where_the_log_ends_and_only_if_it_is_whole() {
     let mut cluster = cluster(1);
-    assert_eq!(send(&mut cluster, excerpt(0, &[5, 7], 9)), ErrorCode::NONE);
+    assert_eq!(send(&mut cluster, copied_range(0, &[5, 7], 9)), ErrorCode::NONE);
     for (from, offsets) in [(0, &[5, 7][..]), (7, &[9]), (9, &[9]), (9, &[])] {
-        assert_eq!(send(&mut cluster, excerpt(from, offsets, 9)), ErrorCode::OFFSET_OUT_OF_RANGE);
+        assert_eq!(
+            send(&mut cluster, copied_range(from, offsets, 9)),
+            ErrorCode::OFFSET_OUT_OF_RANGE
+        );
     }
-    let good = excerpt(8, &[9], 9);
+    let good = copied_range(8, &[9], 9);
     let changed = |at: usize, byte| {
         let mut bytes = good.clone();
         bytes[8 + at] = byte;
         record_batch::update_crc(&mut bytes[8..]);
         bytes
     };
-    let misplaced = [&[7][..], &[9, 9], &[i64::MAX]].map(|offsets| excerpt(8, offsets, 9));
+    let misplaced = [&[7][..], &[9, 9], &[i64::MAX]].map(|offsets| copied_range(8, offsets, 9));
     let forged = [changed(22, 0x10), changed(22, 0x30), changed(43, 0), changed(60, 0)];
     let cut = [3, 20, good.len() - 1].map(|bytes| good[..bytes].to_vec());
     for bad in misplaced.into_iter().chain(forged).chain(cut) {
         assert_eq!(send(&mut cluster, bad), ErrorCode::INVALID_RECORD);
     }
     assert_eq!(read(&mut cluster, 0), Ok(vec![5, 7]));
-    assert_eq!(send(&mut cluster, excerpt(6, &[], 0)), ErrorCode::NONE);
+    assert_eq!(send(&mut cluster, copied_range(6, &[], 0)), ErrorCode::NONE);
     cluster.run_ms(100);
     assert_eq!(read(&mut cluster, 5), Err(ErrorCode::OFFSET_OUT_OF_RANGE));
     assert_eq!(read(&mut cluster, 6), Ok(vec![7]));
@@ -142,15 +145,15 @@ fn an_excerpt_is_only_written_where_the_log_ends_and_only_if_it_is_whole() {
 fn a_topic_takes_a_mirror_or_producers_and_no_mirror_behind_a_producer() {
     let mut cluster = cluster(1);
     let own = build_batch(&[(None, &b"v"[..])], 5, Producer { id: 0, epoch: 0, base_sequence: 0 });
-    assert_eq!(send(&mut cluster, excerpt(0, &[5], 9)), ErrorCode::NONE);
+    assert_eq!(send(&mut cluster, copied_range(0, &[5], 9)), ErrorCode::NONE);
     assert_eq!(send_with(&mut cluster, -1, own.clone()), ErrorCode::POLICY_VIOLATION);
     cluster.configure(Some("t"), MIRROR_SOURCE, "");
-    assert_eq!(send(&mut cluster, excerpt(6, &[6], 9)), ErrorCode::INVALID_REQUIRED_ACKS);
+    assert_eq!(send(&mut cluster, copied_range(6, &[6], 9)), ErrorCode::INVALID_REQUIRED_ACKS);
     assert_eq!(cluster.produce_value(0, "t", -1, b"v"), Outcome::At(6));
     assert_eq!(send_with(&mut cluster, -1, own), ErrorCode::NONE);
     // This is how a new leader sees it whose catalog is behind.
     cluster.configure(Some("t"), MIRROR_SOURCE, "elsewhere");
-    assert_eq!(send(&mut cluster, excerpt(8, &[8], 9)), ErrorCode::OFFSET_OUT_OF_RANGE);
+    assert_eq!(send(&mut cluster, copied_range(8, &[8], 9)), ErrorCode::OFFSET_OUT_OF_RANGE);
 }
 
 #[test]
@@ -166,7 +169,7 @@ fn a_leader_that_has_missed_a_promotion_deletes_nothing_for_the_mirror() {
         let answer = call.within(cluster, 10_000).expect("the mirror gets an answer");
         ErrorCode(answer.responses[0].partition_responses[0].error_code)
     };
-    for bytes in [excerpt(0, &[0, 1, 2, 3], 9), excerpt(1, &[], 0)] {
+    for bytes in [copied_range(0, &[0, 1, 2, 3], 9), copied_range(1, &[], 0)] {
         let call = send(cluster, bytes, 1000);
         assert_eq!(code(cluster, call), ErrorCode::NONE);
     }
@@ -174,9 +177,9 @@ fn a_leader_that_has_missed_a_promotion_deletes_nothing_for_the_mirror() {
     cluster.run_coarsely_ms(11_000);
     cluster.cut_off(2, true);
     cluster.set(Some("t"), MIRROR_SOURCE, "").unwrap();
-    let call = send(cluster, excerpt(2, &[], 0), 500);
+    let call = send(cluster, copied_range(2, &[], 0), 500);
     assert_eq!(code(cluster, call), ErrorCode::REQUEST_TIMED_OUT);
-    let call = send(cluster, excerpt(3, &[], 0), 10_000);
+    let call = send(cluster, copied_range(3, &[], 0), 10_000);
     cluster.run_ms(100);
     cluster.cut_off(2, false);
     assert_eq!(code(cluster, call), ErrorCode::INVALID_REQUIRED_ACKS);
@@ -203,11 +206,15 @@ fn a_mirror_goes_on_without_a_gap_when_its_target_moves() {
     cluster.configure(Some("t"), MIRROR_SOURCE, "elsewhere");
     cluster.configure(Some("t"), "retention.ms", "-1");
     let offsets = [FIRST, FIRST + 8, FIRST + 20];
-    assert_eq!(send(cluster, excerpt(0, &offsets[..2], 10)), ErrorCode::NONE);
+    assert_eq!(send(cluster, copied_range(0, &offsets[..2], 10)), ErrorCode::NONE);
     let target = hutong_protocol::model::ids::RaftGroupId(1 - cluster.group_of(("t", 0)).0);
     crate::moves::relocate(cluster, ("t", 0), target);
-    assert_ne!(send(cluster, excerpt(0, &offsets[..2], 10)), ErrorCode::NONE, "it is a repeat");
-    assert_eq!(send(cluster, excerpt(FIRST + 9, &offsets[2..], 10)), ErrorCode::NONE);
+    assert_ne!(
+        send(cluster, copied_range(0, &offsets[..2], 10)),
+        ErrorCode::NONE,
+        "it is a repeat"
+    );
+    assert_eq!(send(cluster, copied_range(FIRST + 9, &offsets[2..], 10)), ErrorCode::NONE);
     let all = cluster
         .call(0, 12, &fetch_from("t", &[(0, FIRST)]))
         .responses

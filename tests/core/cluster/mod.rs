@@ -8,22 +8,22 @@ mod balance;
 mod balancer;
 mod beyond_end;
 mod cache;
+mod catch_up_rates;
 mod catching_up;
 mod clocks;
 mod compaction_lag;
 mod damage;
 mod damage_at_start;
 mod damaged_tails;
+mod dead_extents;
 mod disturbed_snapshots;
 mod erasing;
-mod evidence;
 mod failed_links;
 mod fetch_limits;
 mod fetch_sessions;
 mod floor;
 mod full_disks;
 mod full_follower;
-mod gains;
 mod growth;
 mod journal_sizes;
 mod kept;
@@ -39,12 +39,13 @@ mod older_copies;
 mod producers;
 mod races;
 mod racks;
+mod read_barrier;
 mod readiness;
 mod releases;
-mod remains;
 mod segment_end;
 pub mod settled;
 mod slow_disks;
+mod small_journals;
 mod small_memory;
 mod snapshots;
 mod stale_entries;
@@ -52,11 +53,10 @@ mod strangers;
 mod timers;
 mod turns;
 mod undecodable;
-mod young_journals;
 
 use kafka_protocol::messages::ApiVersionsRequest;
 
-use hutong_core::shard::peers::visit::Change;
+use hutong_core::shard::peers::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::Producer;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -155,7 +155,7 @@ fn nothing_acknowledged_is_lost_when_the_leader_dies() {
 }
 
 #[test]
-fn what_only_a_lost_leader_had_is_cut_off() {
+fn what_only_a_lost_leader_had_is_truncated() {
     let mut cluster = Cluster::with_topic(3);
     let old = cluster.leader();
     assert_eq!(cluster.produce(old, "t", -1), Outcome::At(0));

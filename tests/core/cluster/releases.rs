@@ -2,12 +2,12 @@
 //! release. Once the level has risen, no node can do that any more.
 
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::visit::{Change, Visit};
+use hutong_core::shard::peers::admin_call::{AdminCall, Change};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_testkit::{Cluster, Outcome};
 
-const RAISE: Visit = Visit::Raise { to: FeatureLevel::NEWEST };
+const RAISE: AdminCall = AdminCall::Raise { to: FeatureLevel::NEWEST };
 
 fn at_floor(config: &mut ShardConfig) {
     (config.formed_level, config.marked_level) = (FeatureLevel::FLOOR, FeatureLevel::FLOOR);
@@ -42,14 +42,14 @@ fn a_cluster_is_upgraded_node_by_node_and_goes_back_as_long_as_its_level_has_not
     cluster.run_ms(200);
     cluster.assert_journals_agree();
     let leader = cluster.leader();
-    assert_eq!(cluster.visit(leader, &RAISE), Ok(()));
+    assert_eq!(cluster.admin_call(leader, &RAISE), Ok(()));
     cluster.run_ms(200);
     for node in 0..3 {
         assert_eq!(cluster.config_of(node).marked_level, FeatureLevel::NEWEST, "node {node}");
     }
     assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(records));
     // The level is already reached, so asking again does no harm.
-    assert_eq!(cluster.visit(leader, &RAISE), Ok(()));
+    assert_eq!(cluster.admin_call(leader, &RAISE), Ok(()));
 }
 
 #[test]
@@ -63,11 +63,11 @@ fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
     }
     let leader = cluster.leader();
     assert!(leader < 2, "the nodes lead in turn, and the last one was not started again");
-    let refused = cluster.visit(leader, &RAISE).unwrap_err();
+    let refused = cluster.admin_call(leader, &RAISE).unwrap_err();
     assert!(refused.contains("stays at level 5: node 2 runs release 0.5.0"), "{refused}");
     cluster.kill(2);
     cluster.run_ms(500);
-    let refused = cluster.visit(leader, &RAISE).unwrap_err();
+    let refused = cluster.admin_call(leader, &RAISE).unwrap_err();
     assert!(refused.contains("node 2 can't be reached"), "{refused}");
     for node in 0..3 {
         assert_eq!(
@@ -77,7 +77,7 @@ fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
         );
     }
     let other = 1 - leader;
-    let refused = cluster.visit(other, &RAISE).unwrap_err();
+    let refused = cluster.admin_call(other, &RAISE).unwrap_err();
     assert!(refused.contains("no controller"), "only the leader can decide: {refused}");
 }
 
@@ -103,7 +103,7 @@ fn a_node_that_can_not_mark_its_directory_holds_the_level_up_and_goes_on_working
     let why = format!(
         "stays at level 5: node {full} can't mark its data directory (no space left on the device)"
     );
-    let refused = cluster.visit(leader, &RAISE).unwrap_err();
+    let refused = cluster.admin_call(leader, &RAISE).unwrap_err();
     assert!(refused.contains(&why), "{refused}");
     cluster.run_ms(100);
     // The others are marked. They tell that to each node that connects.
@@ -119,12 +119,12 @@ fn a_node_that_can_not_mark_its_directory_holds_the_level_up_and_goes_on_working
     cluster.restart(leader);
     cluster.run_ms(4000);
     let now = cluster.leader();
-    let refused = cluster.visit(now, &RAISE).unwrap_err();
+    let refused = cluster.admin_call(now, &RAISE).unwrap_err();
     assert!(refused.contains(&why), "{refused}");
     assert_eq!(cluster.said(full, "can't mark the data directory for level 6"), 1);
 
     cluster.fill_disk(full, false);
-    assert_eq!(cluster.visit(now, &RAISE), Ok(()));
+    assert_eq!(cluster.admin_call(now, &RAISE), Ok(()));
     assert_eq!(cluster.config_of(full).marked_level, FeatureLevel::NEWEST);
     cluster.run_ms(200);
     cluster.assert_journals_agree();
@@ -136,7 +136,7 @@ fn a_level_does_not_rise_if_the_layout_changes_while_nodes_mark_their_directorie
     let leader = cluster.leader();
     let slow = (leader + 1) % 3;
     cluster.stall_disk(slow, true);
-    assert_eq!(cluster.visit(leader, &RAISE), Err("no answer".into()));
+    assert_eq!(cluster.admin_call(leader, &RAISE), Err("no answer".into()));
     let node = NodeId(slow as u32);
     cluster.change(leader, Change::Drain { node, drains: true }).expect("it is drained");
     cluster.stall_disk(slow, false);
@@ -144,7 +144,7 @@ fn a_level_does_not_rise_if_the_layout_changes_while_nodes_mark_their_directorie
     // Now all directories are marked, but the marks were asked for by an earlier layout.
     assert_eq!(cluster.config_of(slow).marked_level, FeatureLevel::NEWEST);
     assert_eq!(cluster.said(leader, "the cluster is at level 6"), 0);
-    assert_eq!(cluster.visit(leader, &RAISE), Ok(()));
+    assert_eq!(cluster.admin_call(leader, &RAISE), Ok(()));
     cluster.run_ms(100);
     assert_eq!(cluster.said(leader, "the cluster is at level 6"), 1);
 }
@@ -154,7 +154,7 @@ fn a_level_does_not_rise_if_the_layout_changes_while_nodes_mark_their_directorie
 fn a_node_with_an_unmarked_directory_marks_it_before_it_takes_part() {
     let mut cluster = Cluster::start_with(3, |_, config| at_floor(config));
     let leader = cluster.leader();
-    assert_eq!(cluster.visit(leader, &RAISE), Ok(()));
+    assert_eq!(cluster.admin_call(leader, &RAISE), Ok(()));
     let node = (leader + 1) % 3;
     cluster.kill(node);
     cluster.reconfigure(node, |config| config.marked_level = FeatureLevel::FLOOR);
@@ -170,7 +170,7 @@ fn a_node_with_an_unmarked_directory_marks_it_before_it_takes_part() {
 #[test]
 fn a_node_that_is_alone_marks_its_directory_again() {
     let mut cluster = Cluster::start_with(1, |_, config| at_floor(config));
-    assert_eq!(cluster.visit(0, &RAISE), Ok(()));
+    assert_eq!(cluster.admin_call(0, &RAISE), Ok(()));
     cluster.kill(0);
     cluster.reconfigure(0, |config| config.marked_level = FeatureLevel::FLOOR);
     cluster.restart(0);

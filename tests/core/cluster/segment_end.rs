@@ -58,7 +58,7 @@ fn replaced() -> Replaced {
 }
 
 #[test]
-fn what_was_cut_off_is_not_taken_for_what_came_in_its_place() {
+fn what_was_truncated_is_not_taken_for_what_came_in_its_place() {
     let Replaced { mut cluster, first, second, third, offset, .. } = replaced();
     // A record that only these two nodes have must survive a crash of both.
     cluster.kill(third);

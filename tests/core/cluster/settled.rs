@@ -1,6 +1,6 @@
 //! Tests records that have left the journal, and tombstones that all members must have passed.
 
-use hutong_core::dense::Lane;
+use hutong_core::dense::JobSlot;
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::compact;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -301,7 +301,10 @@ fn a_copy_is_hurried_once_its_journal_is_far_behind() {
     assert!(matches!(&cluster.take_hanging(0)[..], [Output::RunJob(job)] if !job.is_urgent));
     fill(&mut cluster, 60);
     let hanging = cluster.take_hanging(0);
-    assert!(matches!(hanging[..], [Output::HurryJob { lane: Lane::Settle, .. }]), "{hanging:?}");
+    assert!(
+        matches!(hanging[..], [Output::HurryJob { job_slot: JobSlot::Settle, .. }]),
+        "{hanging:?}"
+    );
 }
 
 /// The leader deletes settled records while a follower is down, and restarts without a checkpoint

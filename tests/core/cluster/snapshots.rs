@@ -2,7 +2,7 @@
 
 use crate::cluster::readiness::{assert_stays, is_ready, uncounted};
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::visit::Change;
+use hutong_core::shard::peers::admin_call::Change;
 use hutong_core::shard::repair::at_start::Repaired;
 use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::kafka::record_batch::Producer;
@@ -104,7 +104,7 @@ fn a_node_is_not_ready_before_it_has_its_snapshot() {
     cluster.stall_disk(0, true);
     cluster.restart(0);
     assert_stays(&mut cluster, &[0], false, 6000);
-    assert_eq!(uncounted(&cluster, 0), [(0, Uncounted::Filling)]);
+    assert_eq!(uncounted(&cluster, 0), [(0, Uncounted::Installing)]);
     cluster.stall_disk(0, false);
     cluster.run_ms(3000);
     assert!(is_ready(&cluster, 0));
@@ -306,7 +306,7 @@ fn a_leader_that_is_damaged_does_not_give_way_while_only_one_other_can_vote() {
 }
 
 #[test]
-fn a_node_that_has_no_journal_any_more_is_offered_all_that_it_may_have_given_up() {
+fn a_node_that_has_no_journal_any_more_is_offered_all_that_it_may_have_discarded() {
     for knows in [true, false] {
         let (mut cluster, leader) = while_one_is_brought_up(3);
         cluster.kill(0);
@@ -314,7 +314,7 @@ fn a_node_that_has_no_journal_any_more_is_offered_all_that_it_may_have_given_up(
         // If the node knows what it has discarded, the first snapshot is enough. Otherwise, it may
         // have acknowledged entries that this snapshot lacks, so it needs a later one.
         if !knows {
-            cluster.forget_what_was_given_up(0);
+            cluster.forget_what_was_discarded(0);
         }
         for number in 0..3 {
             assert_eq!(cluster.produce(leader, "meanwhile", -1), Outcome::At(number));

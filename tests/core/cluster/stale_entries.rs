@@ -149,7 +149,7 @@ fn a_member_gets_no_stale_entry_by_catching_up_or_with_a_snapshot() {
         let mut after = AfterCut::new(5, clue, 1);
         let cluster = after.lose_writes(0..3);
         if needs_snapshot {
-            cluster.give_up_journal(AWAY);
+            cluster.discard_journal(AWAY);
         }
         cluster.restart(AWAY);
         cluster.run_ms(5000);

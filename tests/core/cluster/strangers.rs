@@ -3,7 +3,7 @@
 
 use crate::cluster::with_roles;
 use hutong_core::shard::NodeAddress;
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_core::shard::peers::wire::PROTOCOL_VERSION;
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::{Cluster, Outcome};
@@ -81,7 +81,7 @@ fn a_node_that_says_twice_who_it_is_leaves_nothing_behind() {
 fn a_tool_of_another_release_is_told_so() {
     let mut cluster = Cluster::start(1);
     let version = PROTOCOL_VERSION + 1;
-    let refused = cluster.visit(0, &Visit::Foreign { version }).unwrap_err();
+    let refused = cluster.admin_call(0, &AdminCall::Foreign { version }).unwrap_err();
     assert!(refused.contains(&format!("speaks version {version}")), "{refused}");
 }
 

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use crate::moves::relocate;
 use hutong_core::shard::ShardConfig;
 use hutong_core::shard::boundary::ages::AgeNotes;
-use hutong_core::shard::peers::visit::{Change, Visit};
+use hutong_core::shard::peers::admin_call::{AdminCall, Change};
 use hutong_protocol::kafka::fetch::{ARRIVAL_TAG, UNDELAYED_TAG};
-use hutong_protocol::kafka::mirror::{Excerpt, MIRROR_ACKS};
+use hutong_protocol::kafka::mirror::{CopiedRange, MIRROR_ACKS};
 use hutong_protocol::kafka::record_batch::{self, Producer, build_batch};
 use hutong_protocol::limits::PackSizes;
 use hutong_protocol::model::MIRROR_SOURCE;
@@ -98,7 +98,7 @@ fn a_clock_that_stays_ahead_ages_no_new_record_even_if_the_level_is_raised_then(
         put(cluster, T, 3, 0);
         assert_eq!(start_after(cluster, T, 1), 0);
         let to = FeatureLevel::NEWEST;
-        cluster.visit(cluster.leader(), &Visit::Raise { to }).expect("it rises");
+        cluster.admin_call(cluster.leader(), &AdminCall::Raise { to }).expect("it rises");
         assert_eq!(start_after(cluster, T, 0), 0);
         crash_all(cluster);
         assert_eq!([5, 1].map(|days| start_after(cluster, T, days)), [0, 3]);
@@ -235,7 +235,7 @@ fn a_new_leader_knows_the_arrival_from_its_journal_or_a_snapshot() {
         assert_eq!(start_after(cluster, T, 3), 0);
         if needs_snapshot {
             cluster.stop(2);
-            cluster.give_up_journal(2);
+            cluster.discard_journal(2);
             cluster.restart(2);
             cluster.run_until(|cluster| !cluster.is_marked(2));
             cluster.run_coarsely_ms(5000);
@@ -272,13 +272,14 @@ fn a_mirror_keeps_the_age_of_records_that_came_late_or_in_time() {
         assert!(plain.responses[0].partitions[0].unknown_tagged_fields.is_empty());
         let request = request.with_unknown_tagged_field(UNDELAYED_TAG, Bytes::new());
         let fetched = cluster.call(0, 12, &request).responses.remove(0).partitions.remove(0);
-        let (records, mut excerpt) = (fetched.records.unwrap(), Excerpt::new(0, 0));
-        record_batch::batches(&records).for_each(|(at, _)| excerpt.add(&records[at]));
+        let (records, mut copied_range) = (fetched.records.unwrap(), CopiedRange::new(0, 0));
+        record_batch::batches(&records).for_each(|(at, _)| copied_range.add(&records[at]));
         let arrival = fetched.unknown_tagged_fields.get(&ARRIVAL_TAG);
-        excerpt.set_arrival(
+        copied_range.set_arrival(
             arrival.map(|ms| Wallclock(i64::from_be_bytes(ms[..].try_into().unwrap()))),
         );
-        let request = produce_batch("copy", 0, excerpt.finish().to_vec()).with_acks(MIRROR_ACKS);
+        let request =
+            produce_batch("copy", 0, copied_range.finish().to_vec()).with_acks(MIRROR_ACKS);
         assert_eq!(produced(&cluster.call(0, 9, &request)), Ok(0));
 
         cluster.configure(Some("copy"), MIRROR_SOURCE, "");

@@ -1,6 +1,6 @@
 //! Tests of what a queue without settings delivers and keeps.
 
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_protocol::kafka::queue_headers::DELIVER_AT;
 use hutong_protocol::kafka::record_batch::{self, NewHeader, NewRecord, build_full_batch};
 use hutong_protocol::kafka::share::Verdict::{Accept, Release};
@@ -23,7 +23,7 @@ fn at_level_5() -> Cluster {
 }
 
 fn raise(cluster: &mut Cluster) {
-    cluster.visit(0, &Visit::Raise { to: FeatureLevel::SAFE_DEFAULTS }).expect("it rises");
+    cluster.admin_call(0, &AdminCall::Raise { to: FeatureLevel::SAFE_DEFAULTS }).expect("it rises");
     cluster.run_ms(200);
 }
 

@@ -4,7 +4,7 @@ mod resets;
 
 use hutong_core::metadata::{Catalog, Command};
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::visit::{Change, Visit};
+use hutong_core::shard::peers::admin_call::{AdminCall, Change};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::{FeatureLevel, Release};
@@ -67,7 +67,9 @@ fn unset(cluster: &mut Cluster, name: &str) {
 }
 
 fn raise(cluster: &mut Cluster) {
-    cluster.visit(cluster.leader(), &Visit::Raise { to: FeatureLevel::NEWEST }).expect("it rises");
+    cluster
+        .admin_call(cluster.leader(), &AdminCall::Raise { to: FeatureLevel::NEWEST })
+        .expect("it rises");
     cluster.run_ms(500);
 }
 

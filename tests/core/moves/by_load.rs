@@ -47,7 +47,7 @@ fn a_single_node_spreads_busy_partitions_within_a_minute_and_leaves_them_for_ten
     spread.sort_unstable();
     assert_eq!((spread, moves(cluster)), ([0, 1, 2], 2));
     let decider = cluster.shard(0).unwrap();
-    assert_eq!((decider.numbers().partition_moves, decider.pulse().balancer_moves.len()), (2, 2));
+    assert_eq!((decider.numbers().partition_moves, decider.stats().balancer_moves.len()), (2, 2));
     load(cluster, 600, [30, 20, 10]);
     assert_eq!(moves(cluster), 2);
 }

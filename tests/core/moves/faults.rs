@@ -2,7 +2,7 @@
 
 use super::*;
 use hutong_core::shard::input::DiskSpace;
-use hutong_core::shard::log::marker::marker;
+use hutong_core::shard::log::in_progress::in_progress_file;
 use hutong_core::shard::output::Output;
 use hutong_testkit::admin::{On, set};
 use hutong_testkit::requests::{delete_before, fetch_from, list_offsets_at};
@@ -94,19 +94,19 @@ fn a_move_waits_for_a_replica_of_its_target_and_says_so() {
     append(cluster, MOVED, &VALUES);
     begin(cluster, MOVED, TARGET);
     cluster.run_ms(3000);
-    assert_eq!((obstacle(cluster), is_sealed(cluster)), (Some(Obstacle::Replicas), false));
+    assert_eq!((obstacle(cluster), is_fenced(cluster)), (Some(Obstacle::Replicas), false));
     cluster.restart(0);
     assert_whole(cluster);
     assert_eq!(cluster.group_of(MOVED), TARGET);
 }
 
 #[test]
-fn a_sealed_partition_is_reopened_if_its_target_stops() {
+fn a_fenced_partition_is_reopened_if_its_target_stops() {
     let cluster = &mut Layout::Shards.start();
     cluster.stall_group(TARGET.0 as usize, Some(TARGET));
     begin(cluster, MOVED, TARGET);
-    cluster.until(1000, |cluster| is_sealed(cluster));
-    cluster.until(3000, |cluster| !is_sealed(cluster));
+    cluster.until(1000, |cluster| is_fenced(cluster));
+    cluster.until(3000, |cluster| !is_fenced(cluster));
     append(cluster, MOVED, &VALUES);
     cluster.stall_group(TARGET.0 as usize, None);
     assert_whole(cluster);
@@ -150,13 +150,13 @@ fn a_target_whose_disk_fills_at_any_step_loses_nothing() {
 }
 
 #[test]
-fn a_batch_that_is_queued_in_the_turn_of_the_seal_is_refused() {
+fn a_batch_that_is_queued_in_the_turn_of_the_fence_is_refused() {
     let cluster = &mut Layout::Shards.start();
     let source = SOURCE.0 as usize;
     cluster.stall_group(source, Some(SOURCE));
     begin(cluster, MOVED, TARGET);
     cluster.run_ms(100);
-    assert!(!is_sealed(cluster), "the seal waits for the disk");
+    assert!(!is_fenced(cluster), "the seal waits for the disk");
     let batch = build_batch(&[(None, b"behind")], 0, Producer::NONE);
     let call = cluster.send(source, 11, &produce_batch(MOVED.0, MOVED.1, batch));
     cluster.run_ms(10);
@@ -263,13 +263,13 @@ fn a_search_by_time_and_a_worker_follow_a_move_that_ends_while_the_disk_is_read(
 }
 
 #[test]
-fn a_replica_that_gets_a_snapshot_at_any_step_has_the_seal_or_the_image() {
+fn a_replica_that_gets_a_snapshot_at_any_step_has_the_fence_or_the_state_snapshot() {
     for group in [SOURCE, TARGET] {
         let nth = |base_sequence| Producer { id: 7, epoch: 0, base_sequence };
         let prepare = |cluster: &mut Cluster| send(cluster, 2, MOVED, nth(0), "a").unwrap();
         at_each_step_after(Layout::Nodes, prepare, |cluster, _| {
             cluster.kill(0);
-            cluster.disk_of(0, group).checkpoint = Some(marker(group, None));
+            cluster.disk_of(0, group).checkpoint = Some(in_progress_file(group, None));
             cluster.restart(0);
             wait_for_end(cluster);
             cluster.run_ms(3000);
@@ -281,7 +281,7 @@ fn a_replica_that_gets_a_snapshot_at_any_step_has_the_seal_or_the_image() {
 }
 
 #[test]
-fn a_move_that_a_producer_outruns_says_so_and_never_seals() {
+fn a_move_that_a_producer_outruns_says_so_and_never_fences() {
     let cluster = &mut Layout::Shards.start_with(|config| config.segment_bytes = 8 << 20);
     cluster.set(Some("t"), "retention.ms", "-1").unwrap();
     let value = "x".repeat(100_000);
@@ -291,7 +291,7 @@ fn a_move_that_a_producer_outruns_says_so_and_never_seals() {
     for _second in 0..65 {
         append(cluster, MOVED, &[value.as_str(); 5]);
         cluster.run_ms(1000);
-        assert!(!is_sealed(cluster));
+        assert!(!is_fenced(cluster));
     }
     assert_eq!(obstacle(cluster), Some(Obstacle::Outrun));
     cluster.throttle_disk(TARGET.0 as usize, None);

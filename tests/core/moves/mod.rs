@@ -85,7 +85,7 @@ pub(crate) fn wait_for_end(cluster: &mut Cluster) {
                 let (moves, partitions) = (&group.log.stores.moves, group.log.partitions.iter());
                 let mut keys =
                     partitions.map(|partition| &partition.key).chain(moves.arrivals().keys());
-                moves.seals().is_empty() && !keys.any(|key| catalog.was_deleted(*key))
+                moves.fences().is_empty() && !keys.any(|key| catalog.was_deleted(*key))
             })
     });
     cluster.run_ms(50);
@@ -114,9 +114,9 @@ fn obstacle(cluster: &mut Cluster) -> Option<Obstacle> {
     }
 }
 
-fn is_sealed(cluster: &Cluster) -> bool {
+fn is_fenced(cluster: &Cluster) -> bool {
     let mut sources = cluster.shards().filter_map(|(_, shard)| shard.groups().get(SOURCE));
-    sources.any(|source| !source.log.stores.moves.seals().is_empty())
+    sources.any(|source| !source.log.stores.moves.fences().is_empty())
 }
 
 /// Runs `fault` on a new cluster for each turn of a move, up to the first turn after its end.
@@ -126,20 +126,20 @@ fn at_each_step_after<T>(
     prepare: impl Fn(&mut Cluster) -> T,
     fault: impl Fn(&mut Cluster, T),
 ) {
-    let mut was_sealed = false;
+    let mut was_fenced = false;
     for turns in 0.. {
         let cluster = &mut layout.start();
         let prepared = prepare(cluster);
         let node = cluster.leader_of_group(RaftGroupId(0));
         cluster.send(node, 1, &request("t", Goal::Group(TARGET).for_partition(MOVED.1)));
         cluster.run_ms(turns);
-        let is_sealed = is_sealed(cluster);
-        was_sealed |= is_sealed;
-        let is_over = cluster.group_of(MOVED) == TARGET && !is_sealed;
+        let is_fenced = is_fenced(cluster);
+        was_fenced |= is_fenced;
+        let is_over = cluster.group_of(MOVED) == TARGET && !is_fenced;
         eprintln!("{layout:?} after {turns} turns");
         fault(cluster, prepared);
         if is_over {
-            return assert!(was_sealed, "no fault has met a sealed partition");
+            return assert!(was_fenced, "no fault has met a sealed partition");
         }
         assert!(turns < 200, "the move doesn't end");
     }

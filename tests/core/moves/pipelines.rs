@@ -66,11 +66,11 @@ fn no_batch_overtakes_one_that_has_reached_the_target_before_the_catalog() {
 }
 
 #[test]
-fn no_batch_overtakes_one_that_has_met_the_seal_of_a_cancelled_move() {
+fn no_batch_overtakes_one_that_has_met_the_fence_of_a_cancelled_move() {
     let before = |cluster: &mut Cluster| {
         cluster.stall_group(0, Some(TARGET));
         begin(cluster, MOVED, TARGET);
-        cluster.until(1000, |cluster| is_sealed(cluster));
+        cluster.until(1000, |cluster| is_fenced(cluster));
         cluster.leader_of(MOVED)
     };
     assert_order_is_kept(Layout::Nodes, before, |cluster| {
@@ -86,7 +86,7 @@ fn no_batch_overtakes_one_that_a_source_on_the_shard_of_the_target_has_refused()
         cluster.stall_group(0, Some(TARGET));
         begin(cluster, MOVED, TARGET);
         cluster.stall_group(0, Some(RaftGroupId(0)));
-        cluster.until(1000, |cluster| is_sealed(cluster));
+        cluster.until(1000, |cluster| is_fenced(cluster));
         0
     };
     assert_order_is_kept(Layout::OneShard, before, |cluster| {
@@ -143,7 +143,7 @@ fn no_batch_overtakes_one_that_waits_for_the_disk_of_a_source() {
     let (mut cluster, neighbour) = start_with_neighbour();
     begin(&mut cluster, MOVED, TARGET);
     cluster.stall_group(0, Some(RaftGroupId(0)));
-    cluster.until(1000, |cluster| is_sealed(cluster));
+    cluster.until(1000, |cluster| is_fenced(cluster));
     let first = queue_first(&mut cluster, neighbour, 60_000);
     cluster.until(1000, |cluster| cluster.group_of(MOVED) == TARGET);
     assert_second_waits(&mut cluster, ErrorCode::NOT_LEADER_OR_FOLLOWER);

@@ -24,7 +24,7 @@ fn open_at(
 }
 
 #[test]
-fn an_aborted_transaction_that_spans_excerpts_stays_hidden() {
+fn an_aborted_transaction_that_spans_copied_ranges_stays_hidden() {
     let large = "x".repeat(200_000);
     for layout in LAYOUTS {
         let cluster = &mut layout.start_with(|config| config.segment_bytes = 8 << 20);
@@ -114,7 +114,7 @@ fn a_copy_that_has_a_marker_of_its_own_is_deleted_if_the_partition_is_reopened()
     begin(cluster, MOVED, TARGET);
     cluster.run_ms(100);
     producer.commit(cluster);
-    cluster.until(5000, |cluster| !is_sealed(cluster));
+    cluster.until(5000, |cluster| !is_fenced(cluster));
     cluster.stall_group(0, None);
     wait_for_end(cluster);
     assert_eq!(listed(cluster, MOVED), Some(Listed::Cancelled(Cancellation::Interrupted)));
@@ -136,7 +136,7 @@ fn a_partition_stays_open_while_its_move_waits_for_a_coordinator() {
     cluster.stall_everywhere(Some(beside_coordinator));
     for _ in 0..150 {
         cluster.run_ms(100);
-        assert!(!is_sealed(cluster));
+        assert!(!is_fenced(cluster));
     }
     assert_eq!(obstacle(cluster), Some(Obstacle::Transactions));
     cluster.stall_everywhere(None);
@@ -171,7 +171,7 @@ fn a_move_says_that_it_waits_for_a_transaction_whose_first_records_are_deleted()
         cluster.call(2, 2, &hutong_testkit::requests::delete_before("t", MOVED.1, 1));
         begin(cluster, MOVED, TARGET);
         cluster.run_ms(3000);
-        assert_eq!((obstacle(cluster), is_sealed(cluster)), (Some(Obstacle::Transactions), false));
+        assert_eq!((obstacle(cluster), is_fenced(cluster)), (Some(Obstacle::Transactions), false));
         producer.commit(cluster);
         wait_for_end(cluster);
         assert_eq!(cluster.group_of(MOVED), TARGET);

@@ -29,22 +29,22 @@ fn request(
     group: &str,
     topic: Uuid,
     from: Option<i64>,
-    spans: u16,
+    ranges: u16,
 ) -> DescribeShareGroupOffsetsRequest {
     let queues = Wanted { group: group.into(), partitions: vec![(TopicId(*topic.as_bytes()), 0)] };
-    let field = JobsWanted { queues, from, spans }.encode();
+    let field = JobsWanted { queues, from, ranges }.encode();
     DescribeShareGroupOffsetsRequest::default().with_unknown_tagged_field(JOBS_TAG, field.into())
 }
 
-fn list_of(cluster: &mut Cluster, group: &str, from: Option<i64>, spans: u16) -> JobList {
+fn list_of(cluster: &mut Cluster, group: &str, from: Option<i64>, ranges: u16) -> JobList {
     let (node, request) =
-        (cluster.leader_of(HERE), request(group, cluster.topic_id("t"), from, spans));
+        (cluster.leader_of(HERE), request(group, cluster.topic_id("t"), from, ranges));
     let answer = cluster.call(node, 0, &request);
     JobLists::decode(&answer.unknown_tagged_fields[&JOBS_TAG]).unwrap().0.remove(0).unwrap()
 }
 
-fn spans(list: &JobList) -> Vec<(Range<i64>, u16, JobState)> {
-    list.spans.iter().map(|span| (span.offsets.clone(), span.deliveries, span.state)).collect()
+fn ranges(list: &JobList) -> Vec<(Range<i64>, u16, JobState)> {
+    list.ranges.iter().map(|range| (range.offsets.clone(), range.deliveries, range.state)).collect()
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_failing_job_has_its_deliveries_its_next_try_and_the_topic_for_its_letter() 
     fill(cluster, 3..1000, 500);
     let list = list_of(cluster, G, None, 10);
     let [(_, 1, Locked { until }), (failing, 3, Delayed { due }), (rest, 0, UNREAD)] =
-        &spans(&list)[..]
+        &ranges(&list)[..]
     else {
         panic!("{list:?}")
     };
@@ -72,7 +72,7 @@ fn a_failing_job_has_its_deliveries_its_next_try_and_the_topic_for_its_letter() 
     assert!(cluster.catalog().topic(b"dlq.workers").is_none(), "looking makes no topic");
 
     fail_over(cluster);
-    assert_eq!(spans(&list_of(cluster, G, Some(2), 1)), [(2..3, 3, Delayed { due: *due })]);
+    assert_eq!(ranges(&list_of(cluster, G, Some(2), 1)), [(2..3, 3, Delayed { due: *due })]);
 }
 
 #[test]
@@ -84,9 +84,9 @@ fn delivered_jobs_come_first_and_the_list_is_bounded() {
     own.ack(cluster, &[(0, 0, Release)]);
     configure(cluster, On::Group(G), &[("hutong.paused", "true")]);
     let (list, behind) = (list_of(cluster, G, None, 3), BehindKey { first: 0 });
-    assert_eq!(spans(&list), [(0..1, 1, Ready), (1..2, 0, behind), (2..3, 0, behind)]);
+    assert_eq!(ranges(&list), [(0..1, 1, Ready), (1..2, 0, behind), (2..3, 0, behind)]);
     assert!(list.has_more && list.is_paused);
-    assert_eq!(spans(&list_of(cluster, G, Some(77), 1)), [(77..78, 0, behind)]);
+    assert_eq!(ranges(&list_of(cluster, G, Some(77), 1)), [(77..78, 0, behind)]);
 
     let cluster = &mut with_due_times(&[]);
     let dues = [now(cluster) + 600_000, 0];
@@ -95,7 +95,7 @@ fn delivered_jobs_come_first_and_the_list_is_bounded() {
     assert_eq!(own.poll(cluster, 10).records, nth(1, [1]));
     let list = list_of(cluster, G, None, 10);
     let is_in_order = matches!(
-        spans(&list)[..],
+        ranges(&list)[..],
         [(_, 1, Locked { .. }), (_, 0, Unlisted { floor: Some(_), .. })]
     );
     assert!(is_in_order && !list.has_more, "{list:?}");
@@ -109,12 +109,12 @@ fn a_queue_says_why_it_cannot_write_its_letters() {
     own.poll(cluster, 1);
     own.ack(cluster, &[(0, 0, Reject)]);
     let list = list_of(cluster, G, None, 10);
-    assert_eq!(spans(&list), [(0..1, 1, Dying { is_rejected: true })]);
+    assert_eq!(ranges(&list), [(0..1, 1, Dying { is_rejected: true })]);
     assert!(list.obstacle.unwrap().starts_with("create topic dlq.t with"));
     create_letter_topic(cluster);
     cluster.run_ms(100);
     let list = list_of(cluster, G, None, 10);
-    assert_eq!((spans(&list), list.obstacle), (vec![], None));
+    assert_eq!((ranges(&list), list.obstacle), (vec![], None));
 }
 
 fn reject(cluster: &mut Cluster, at: Partition, offset: i64) {
@@ -185,7 +185,7 @@ fn a_bookmark_keeps_single_sent_letters_and_no_other_group_takes_them() {
     }
     fail_over(cluster);
     let unsent = [(2..3, 0, Ready), (4..5, 0, Ready), (6..10, 0, UNREAD)];
-    assert_eq!(spans(&list_of(cluster, BOOKMARK, Some(0), 10)), unsent);
+    assert_eq!(ranges(&list_of(cluster, BOOKMARK, Some(0), 10)), unsent);
     assert_eq!(cluster.queue(BOOKMARK, HERE).map(|queue| (queue.start, queue.lag)), Some((2, 6)));
 }
 

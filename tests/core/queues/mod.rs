@@ -79,8 +79,12 @@ fn with_due_times(settings: Settings<'_>) -> Cluster {
 
 /// A lone node whose queues meet their bounds soon.
 fn cramped(settings: Settings<'_>) -> Cluster {
-    let bounds =
-        QueueBounds { unfinished: 100, stretches: 10, stretch_bytes: 16 << 10, places: 1000 };
+    let bounds = QueueBounds {
+        unfinished: 100,
+        delayed_ranges: 10,
+        delayed_range_bytes: 16 << 10,
+        places: 1000,
+    };
     let mut cluster =
         with_group(Layout::OneGroup.start_with(|it| it.memory.queues = bounds), settings);
     configure(&mut cluster, On::Topic("t"), &[("hutong.delay.max.ms", DAY_MS)]);

@@ -6,7 +6,7 @@ use hutong_protocol::kafka::share::Verdict::{Accept, Release};
 use hutong_testkit::shares::Got;
 
 #[test]
-fn trap_reminders_between_short_delays_share_their_stretches() {
+fn trap_reminders_between_short_delays_share_their_delayed_ranges() {
     let cluster = &mut cramped(&[]);
     let (mut own, mut count) = (worker(cluster), 0);
     for first in (0..600).step_by(2) {
@@ -19,7 +19,7 @@ fn trap_reminders_between_short_delays_share_their_stretches() {
 }
 
 #[test]
-fn stretches_grow_with_their_number_and_their_bound_is_reported() {
+fn delayed_ranges_grow_with_their_number_and_their_bound_is_reported() {
     let cluster = &mut cramped(&[]);
     let (mut own, due) = (worker(cluster), now(cluster) + 60_000);
     let mut stalled_after = |cluster: &mut Cluster, offsets| {

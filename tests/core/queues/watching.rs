@@ -14,12 +14,12 @@ fn counts(cluster: &mut Cluster) -> (i64, i64, i64) {
 
 #[test]
 fn records_are_ready_when_they_are_due_though_no_consumer_runs_and_nothing_is_written() {
-    for is_sifted in [false, true] {
+    for is_classified in [false, true] {
         let cluster = &mut with_due_times(&[]);
         let dues = [15_000, 25_000, 80_000_000].map(|ms| now(cluster) + ms);
         fill_with(cluster, 0..9000, 500, |at| header(DELIVER_AT, dues[at as usize % 3]));
         let mut own = worker(cluster);
-        own.poll(cluster, is_sifted.into());
+        own.poll(cluster, is_classified.into());
         own.leave(cluster);
         assert_eq!(counts(cluster), (0, 9000, 0));
         let writes = cluster.journal_writes;
@@ -88,7 +88,7 @@ fn retention_tells_of_the_unfinished_records_that_it_takes() {
 }
 
 #[test]
-fn delayed_records_that_are_deleted_from_a_stretch_count_as_lost() {
+fn delayed_records_that_are_deleted_from_a_delayed_range_count_as_lost() {
     let cluster = &mut with_due_times(&[]);
     let dues = [now(cluster) + 600_000, 0];
     fill_with(cluster, 0..20, 20, |at| header(DELIVER_AT, dues[at as usize % 2]));

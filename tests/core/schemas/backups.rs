@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::{append, topic};
-use hutong_core::shard::peers::backup_wire::GroupCut;
-use hutong_core::shard::peers::cut::{Cut, Indexes, Shards};
+use hutong_core::shard::peers::backup_point::{BackupPoint, Indexes, Shards};
+use hutong_core::shard::peers::backup_wire::GroupPoint;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::Cluster;
 use hutong_testkit::transactions::Layout;
@@ -21,8 +21,8 @@ impl Shards for Registering {
         self.cluster.node_count()
     }
 
-    fn ask(&mut self, shard: usize, hold_ms: u32) -> Option<Vec<GroupCut>> {
-        let told = self.cluster.shard(shard)?.group_cuts().collect();
+    fn ask(&mut self, shard: usize, hold_ms: u32) -> Option<Vec<GroupPoint>> {
+        let told = self.cluster.shard(shard)?.group_points().collect();
         if hold_ms > 0 {
             append(&mut self.cluster, 0, self.end, "schema");
             self.end += 1;
@@ -30,8 +30,8 @@ impl Shards for Registering {
         Some(told)
     }
 
-    fn ask_for_schemas(&mut self, shard: usize) -> Option<Vec<GroupCut>> {
-        Some(Vec::from_iter(self.cluster.shard(shard)?.schemas_cut()))
+    fn ask_for_schemas(&mut self, shard: usize) -> Option<Vec<GroupPoint>> {
+        Some(Vec::from_iter(self.cluster.shard(shard)?.schemas_point()))
     }
 
     fn appended(&mut self) -> Result<Indexes, String> {
@@ -51,8 +51,8 @@ fn a_backup_has_each_schema_that_is_older_than_the_end_of_any_journal() {
     let group = topic(&mut cluster, 0).group;
     cluster.run_ms(50);
     let mut shards = Registering { cluster, end: 0 };
-    let cut = Cut::make(&mut shards, &[0, 1, 2].map(RaftGroupId)).unwrap();
+    let point = BackupPoint::make(&mut shards, &[0, 1, 2].map(RaftGroupId)).unwrap();
     let leader = shards.cluster.leader_of_group(group);
     assert!(shards.end > 0);
-    assert_eq!(Some(cut.ends[&group]), shards.cluster.shard(leader).unwrap().schemas_cut());
+    assert_eq!(Some(point.ends[&group]), shards.cluster.shard(leader).unwrap().schemas_point());
 }

@@ -405,7 +405,7 @@ fn who_looks_for_a_time_that_is_let_go_meanwhile_finds_what_is_left() {
 }
 
 #[test]
-fn a_landmark_in_a_segment_that_is_gone_leads_to_what_is_left() {
+fn an_index_entry_in_a_segment_that_is_gone_leads_to_what_is_left() {
     // The two records of the first partition are close to each other, so the index has only one
     // position for both. It points to the first record, which is deleted with the first segment.
     // After a restart, the index knows no other position.
@@ -499,7 +499,7 @@ fn the_largest_timestamp_is_looked_for_in_what_is_left() {
 }
 
 #[test]
-fn a_consumer_at_the_end_is_told_that_nothing_was_cut_off() {
+fn a_consumer_at_the_end_is_told_that_nothing_was_truncated() {
     // Each start begins a new epoch. At first nothing was written, and then there are records of a
     // later epoch.
     check(

@@ -11,7 +11,7 @@ use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{NewRecord, batches};
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_testkit::fetch_session::{in_session, news};
+use hutong_testkit::fetch_session::{changes, in_session};
 use hutong_testkit::requests::list_offsets_at;
 use hutong_testkit::transactions::Isolation::{self, Committed, Uncommitted};
 use hutong_testkit::transactions::{
@@ -175,10 +175,10 @@ fn a_fetch_session_is_told_each_move_of_the_stable_offset() {
     producer.send(cluster, HERE, "committed");
     assert!(call.within(cluster, 50).is_none());
     producer.commit(cluster);
-    assert_eq!(news(&call.within(cluster, 50).expect("an answer")), "0: 0..2 +2");
+    assert_eq!(changes(&call.within(cluster, 50).expect("an answer")), "0: 0..2 +2");
 
     let next = |cluster: &mut Cluster, epoch, moved: &[(i32, i64)]| {
-        news(&cluster.call(0, 12, &committed(in_session(id, epoch, moved))))
+        changes(&cluster.call(0, 12, &committed(in_session(id, epoch, moved))))
     };
     producer.send(cluster, HERE, "aborted");
     assert_eq!(next(cluster, 2, &[(0, 2)]), "0: 0..3 stable 2");

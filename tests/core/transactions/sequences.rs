@@ -92,7 +92,7 @@ fn no_batch_overtakes_one_that_has_waited_for_the_coordinator_in_vain() {
 }
 
 #[test]
-fn no_batch_overtakes_one_that_a_change_of_leader_has_cut_off() {
+fn no_batch_overtakes_one_that_a_change_of_leader_has_truncated() {
     let cluster = &mut Layout::Replicated.start();
     let mut producer = Producer::start(cluster, Protocol::V2);
     producer.send(cluster, FAR, "earlier");

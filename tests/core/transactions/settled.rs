@@ -207,7 +207,7 @@ fn old_files_with_records_of_a_forgotten_transaction_are_replaced() {
     for gets_snapshot in [false, true] {
         let mut cluster = with_old_files(Layout::Replicated);
         if gets_snapshot {
-            cluster.give_up_journal(0);
+            cluster.discard_journal(0);
         }
         bring_back(&mut cluster);
         assert_eq!(cluster.said(0, "goes on from the snapshot"), usize::from(gets_snapshot));

@@ -70,7 +70,7 @@ fn a_snapshot_has_open_and_aborted_transactions() {
         cluster.kill(0);
         cluster.elect();
         leave_one_of_each(cluster, &mut producer);
-        cluster.give_up_journal(0);
+        cluster.discard_journal(0);
         cluster.restart(0);
         cluster.until(20_000, |cluster| cluster.leads(0));
         assert_eq!(cluster.said(0, "goes on from the snapshot"), 1);

@@ -128,15 +128,15 @@ fn one_node_shows_all_nodes_of_a_secured_cluster() {
     run(&format!("produce t {}/pw", dir.path.display()));
     let mut browsers: Vec<_> = nodes.all.iter().map(Browser::at).collect();
     let has_answered =
-        |pulse: &Value| pulse["stages"]["total"].as_array().unwrap().contains(&json!(1));
+        |stats: &Value| stats["stages"]["total"].as_array().unwrap().contains(&json!(1));
     // Two of the three don't lead the partition.
     for browser in &mut browsers {
         wait_until("the user is known", PATIENCE, || browser.log_in("admin", "pw") == 200);
         assert_eq!(browser.get("record?topic=t&partition=0&offset=0")["value"]["size"], 2);
         wait_until("all pulses are there", PATIENCE, || {
-            let pulses = column(&browser.get("nodes")["rows"], "pulse");
-            let pulses = || pulses.as_array().unwrap().iter().filter(|it| it.is_object());
-            pulses().count() == 3 && pulses().any(has_answered)
+            let node_stats = column(&browser.get("nodes")["rows"], "pulse");
+            let node_stats = || node_stats.as_array().unwrap().iter().filter(|it| it.is_object());
+            node_stats().count() == 3 && node_stats().any(has_answered)
         });
     }
     nodes.all[2].kill();

@@ -7,12 +7,12 @@ mod stream;
 
 mod backups;
 mod compaction;
+mod dead_extents;
 mod kept;
 mod kills;
 mod limited;
 mod members;
 mod misplaced;
-mod remains;
 mod rot;
 mod tools;
 mod upgraded;

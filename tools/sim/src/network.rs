@@ -65,12 +65,12 @@ enum State {
 
 #[derive(Debug, Default)]
 struct Flow {
-    parcels: VecDeque<Parcel>,
+    packets: VecDeque<Packet>,
     last_at: u64,
 }
 
 #[derive(Debug)]
-enum Parcel {
+enum Packet {
     Opened,
     Bytes(Bytes),
     Closed,
@@ -156,7 +156,7 @@ impl Network {
         link.ends[1].state = State::Open;
         self.ends.insert((to, accepted), (id, 1));
         world.accept(to, accepted, FIRST_LISTENER, TlsPeer::Node);
-        self.ship(world, id, 0, Parcel::Opened);
+        self.ship(world, id, 0, Packet::Opened);
     }
 
     fn dial_failed(
@@ -201,29 +201,29 @@ impl Network {
         });
         world.trace.bytes(&bytes);
         if other != State::Gone {
-            self.ship(world, id, 1 - side, Parcel::Bytes(bytes.into()));
+            self.ship(world, id, 1 - side, Packet::Bytes(bytes.into()));
         }
         Ok(())
     }
 
-    fn ship(&mut self, world: &mut World, id: u64, to: usize, parcel: Parcel) {
+    fn ship(&mut self, world: &mut World, id: u64, to: usize, packet: Packet) {
         let delay = delay(world);
         let Some(link) = self.links.get_mut(&id) else { return };
         let flow = &mut link.flows[to];
         flow.last_at = flow.last_at.max(world.now + delay);
-        flow.parcels.push_back(parcel);
-        world.events.push(flow.last_at, Event::Parcel { link: id, to });
+        flow.packets.push_back(packet);
+        world.events.push(flow.last_at, Event::Packet { link: id, to });
     }
 
     /// Delivers something to one end of a connection.
-    pub fn parcel(&mut self, world: &mut World, id: u64, to: usize) {
+    pub fn packet(&mut self, world: &mut World, id: u64, to: usize) {
         let Some(link) = self.links.get(&id) else { return };
         let (sender, receiver) = (link.ends[1 - to].place, link.ends[to].place);
         let stalled = Some(link.stalled_until).filter(|until| *until > world.now);
         let silent = self.silent_until(sender.node, receiver.node, world.now);
         if let Some(until) = stalled.max(silent) {
             let at = until + world.random.between(1, MS);
-            return world.events.push(at, Event::Parcel { link: id, to });
+            return world.events.push(at, Event::Packet { link: id, to });
         }
         self.arrive_in_parts(world, id, to);
         let Some(link) = self.links.get_mut(&id) else { return };
@@ -233,22 +233,22 @@ impl Network {
             // Delivery continues when the process reads again.
             return;
         }
-        let Some(parcel) = link.flows[to].parcels.pop_front() else { return };
+        let Some(packet) = link.flows[to].packets.pop_front() else { return };
         let connection = ConnectionId(end.connection);
         let sender_connection = ConnectionId(other.connection);
         let sender_is_open = other.state == State::Open;
         let mut sent = None;
-        let input = match (parcel, end.state) {
-            (Parcel::Opened, State::Dialing) => {
+        let input = match (packet, end.state) {
+            (Packet::Opened, State::Dialing) => {
                 end.state = State::Open;
                 Input::ConnectionOpened { connection, host: String::new(), listener: ListenerId(0) }
             }
             // The other side has closed the connection before this one knew that it was open.
-            (Parcel::Closed, State::Dialing) => {
+            (Packet::Closed, State::Dialing) => {
                 end.state = State::Gone;
                 Input::DialFailed { connection, reason: "connection reset".into() }
             }
-            (Parcel::Bytes(frames), State::Open) => {
+            (Packet::Bytes(frames), State::Open) => {
                 sent = sender_is_open.then_some(frames.len());
                 let frames = lie::on_the_way(world.lie, world.has_links_down(), frames);
                 if let Some(process) = &mut world.hosts[receiver.node].node {
@@ -257,7 +257,7 @@ impl Network {
                 }
                 Input::Frames { connection, frames }
             }
-            (Parcel::Closed, State::Open | State::Closing) => {
+            (Packet::Closed, State::Open | State::Closing) => {
                 end.state = State::Gone;
                 Input::ConnectionClosed { connection }
             }
@@ -278,14 +278,14 @@ impl Network {
             return;
         }
         let Some(link) = self.links.get_mut(&id) else { return };
-        let Some(Parcel::Bytes(bytes)) = link.flows[to].parcels.front_mut() else { return };
+        let Some(Packet::Bytes(bytes)) = link.flows[to].packets.front_mut() else { return };
         let first = bytes.split_to(whole(bytes, world.random.below(bytes.len() as u64)));
         if first.is_empty() {
             return;
         }
-        link.flows[to].parcels.push_front(Parcel::Bytes(first));
+        link.flows[to].packets.push_front(Packet::Bytes(first));
         let at = world.now + world.random.between(1, MS);
-        world.events.push(at, Event::Parcel { link: id, to });
+        world.events.push(at, Event::Packet { link: id, to });
     }
 
     /// A shard pauses or resumes reading.
@@ -300,8 +300,8 @@ impl Network {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.ends[side].paused = paused;
         if !paused {
-            for _ in 0..link.flows[side].parcels.len() {
-                world.events.push(world.now + 1, Event::Parcel { link: id, to: side });
+            for _ in 0..link.flows[side].packets.len() {
+                world.events.push(world.now + 1, Event::Packet { link: id, to: side });
             }
         }
     }
@@ -315,9 +315,9 @@ impl Network {
         }
         link.ends[side].state = State::Closing;
         link.ends[side].paused = false;
-        link.flows[side].parcels.clear();
-        self.ship(world, id, side, Parcel::Closed);
-        self.ship(world, id, 1 - side, Parcel::Closed);
+        link.flows[side].packets.clear();
+        self.ship(world, id, side, Packet::Closed);
+        self.ship(world, id, 1 - side, Packet::Closed);
     }
 
     /// Breaks a connection. Each end gets a part of the data that is on its way. One of them may
@@ -330,7 +330,7 @@ impl Network {
             let Some(link) = self.links.get_mut(&id) else { return };
             link.ends[side].paused = false;
             link.flows[side].last_at = link.flows[side].last_at.max(world.now + late);
-            self.ship(world, id, side, Parcel::Closed);
+            self.ship(world, id, side, Packet::Closed);
         }
     }
 
@@ -338,17 +338,17 @@ impl Network {
     /// completely.
     fn lose_some(&mut self, world: &mut World, id: u64, side: usize) {
         let Some(link) = self.links.get_mut(&id) else { return };
-        let parcels = &mut link.flows[side].parcels;
-        let kept = world.random.below(parcels.len() as u64 + 1) as usize;
-        let cut = match parcels.get(kept) {
-            Some(Parcel::Bytes(bytes)) => {
+        let packets = &mut link.flows[side].packets;
+        let kept = world.random.below(packets.len() as u64 + 1) as usize;
+        let cut = match packets.get(kept) {
+            Some(Packet::Bytes(bytes)) => {
                 bytes.slice(..whole(bytes, world.random.below(bytes.len() as u64)))
             }
             _ => Bytes::new(),
         };
-        parcels.truncate(kept);
+        packets.truncate(kept);
         if !cut.is_empty() {
-            parcels.push_back(Parcel::Bytes(cut));
+            packets.push_back(Packet::Bytes(cut));
         }
     }
 
@@ -365,7 +365,7 @@ impl Network {
             }
             link.ends[side].state = State::Gone;
             link.ends[1 - side].paused = false;
-            link.flows[side].parcels.clear();
+            link.flows[side].packets.clear();
             let other = link.ends[1 - side].state;
             let (place, connection) = (link.ends[side].place, link.ends[side].connection);
             self.ends.remove(&(place, connection));
@@ -374,7 +374,7 @@ impl Network {
                 continue;
             }
             self.lose_some(world, id, 1 - side);
-            self.ship(world, id, 1 - side, Parcel::Closed);
+            self.ship(world, id, 1 - side, Packet::Closed);
         }
     }
 
@@ -455,10 +455,10 @@ impl Network {
         }
         for id in self.open() {
             for to in 0..2 {
-                let flow = self.links.get(&id).map(|link| link.flows[to].parcels.len());
+                let flow = self.links.get(&id).map(|link| link.flows[to].packets.len());
                 for _ in 0..flow.unwrap_or(0) {
                     let at = world.now + world.random.between(1, MS);
-                    world.events.push(at, Event::Parcel { link: id, to });
+                    world.events.push(at, Event::Packet { link: id, to });
                 }
             }
         }

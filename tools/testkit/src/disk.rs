@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use hutong_core::dense::{Report, Storage};
+use hutong_core::journal::buffer::Buffer;
 use hutong_core::journal::format::SegmentHeader;
-use hutong_core::journal::page::Page;
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::shard::input::{DiskSpace, Input, IoFailure};
 use hutong_core::shard::output::Output;
@@ -286,15 +286,15 @@ impl Disk {
             }
             Output::ReadJournal { group, read, segment, at, bytes, .. } => {
                 self.read_bytes += bytes as u64;
-                let page = Page::build(bytes, |into| {
+                let buffer = Buffer::build(bytes, |into| {
                     self.read(group, segment, at, into).expect("it is there");
                 });
-                Input::JournalRead { group, read, result: Ok(page) }
+                Input::JournalRead { group, read, result: Ok(buffer) }
             }
-            Output::WriteVote { group, at, page } => {
+            Output::WriteVote { group, at, buffer } => {
                 self.vote.resize(2 * BLOCK, 0);
-                self.vote[at as usize..at as usize + BLOCK].copy_from_slice(page.bytes());
-                self.vote_copy = page.bytes().to_vec();
+                self.vote[at as usize..at as usize + BLOCK].copy_from_slice(buffer.bytes());
+                self.vote_copy = buffer.bytes().to_vec();
                 Input::VoteWritten { group, result: Ok(()) }
             }
             Output::CreateSegment { group, segment, header } => {
@@ -342,20 +342,23 @@ impl Disk {
     fn perform_dense(&mut self, output: Output) -> Option<Input> {
         match output {
             Output::RunJob(mut job) => {
-                let (now, mut pieces) = (self.job_time.unwrap_or(Wallclock(0)), Vec::new());
+                let (now, mut output_files) = (self.job_time.unwrap_or(Wallclock(0)), Vec::new());
                 loop {
                     let Some(mut report) = job.step(&mut ForJobs(self), now) else { continue };
-                    pieces.append(&mut report.files);
+                    output_files.append(&mut report.files);
                     if report.is_last() {
-                        return Some(Input::JobDone(Box::new(Report { files: pieces, ..report })));
+                        return Some(Input::JobDone(Box::new(Report {
+                            files: output_files,
+                            ..report
+                        })));
                     }
                 }
             }
             Output::ReadDense { group, file, read, at, bytes } => {
                 self.read_bytes += bytes as u64;
-                let mut page = vec![0; bytes];
-                let result = self.read_dense_while_running(group, file, at, &mut page);
-                let result = result.map(|()| Page::copy_of(&page));
+                let mut buffer = vec![0; bytes];
+                let result = self.read_dense_while_running(group, file, at, &mut buffer);
+                let result = result.map(|()| Buffer::copy_of(&buffer));
                 Some(Input::DenseRead { read, result })
             }
             Output::RemoveDense { file, .. } => {

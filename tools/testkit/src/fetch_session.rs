@@ -16,7 +16,7 @@ pub fn in_session(id: i32, epoch: i32, partitions: &[(i32, i64)]) -> FetchReques
 
 /// The error of a response, or its partitions. `1: 2..5 +3` is partition 1 with the log start 2,
 /// the high watermark 5 and three batches. A stable offset below the high watermark is named, too.
-pub fn news(response: &FetchResponse) -> String {
+pub fn changes(response: &FetchResponse) -> String {
     if response.error_code != 0 {
         assert_eq!((response.session_id, response.responses.len()), (0, 0));
         return ErrorCode(response.error_code).name().into();

@@ -180,12 +180,12 @@ impl Node {
     /// The same with another limit for the time.
     #[track_caller]
     pub fn receive_within(&mut self, connection: ConnectionId, ms: u64) -> Option<Bytes> {
-        let has_news = |cluster: &Cluster| {
+        let has_reacted = |cluster: &Cluster| {
             let socket = &cluster.sockets[&connection];
             socket.closed || !socket.answers.is_empty()
         };
-        self.cluster.pass_until(ms, has_news);
-        assert!(has_news(&self.cluster), "neither an answer nor a close");
+        self.cluster.pass_until(ms, has_reacted);
+        assert!(has_reacted(&self.cluster), "neither an answer nor a close");
         self.cluster.take_answer(connection)
     }
 

@@ -13,10 +13,10 @@ use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Pid, setsid};
 
-use super::family::{Family, MARK_VARIABLE, new_mark};
 use super::guard::Guard;
 use super::lease::{LOST, Lease, TIMED_OUT};
 use super::post::url::PASSWORD_VARIABLE;
+use super::process_tree::{MARK_VARIABLE, ProcessTree, new_mark};
 use super::task::{Ending, Outcome, Task};
 use hutong_client::records::retry::TICK;
 
@@ -70,16 +70,16 @@ impl Exec<'_> {
         }
         let child = command.spawn().context("can't start sh for --exec")?;
         let session = Pid::from_raw(child.id() as i32);
-        let mut family = Family::new(session, mark);
+        let mut tree = ProcessTree::new(session, mark);
         let limit = |time| self.guard.limit(session, mark, time);
         let outcome = limit(Some(lease.left())).and_then(|()| {
             let extend = || limit(Some(lease.left()));
-            self.wait(child, &mut family, task.input.clone(), lease, extend)
+            self.wait(child, &mut tree, task.input.clone(), lease, extend)
         });
         let ending = outcome.as_ref().map(|outcome| outcome.ending);
         if !matches!(ending, Ok(Ending::Accepted | Ending::Rejected)) {
             // No process of a failed try may still run when the record is tried again.
-            family.kill();
+            tree.kill();
         }
         // An error in cancelling the command's time limit is ignored. It means that the guard
         // process, which enforces the limit, is gone, and the main thread detects that itself.
@@ -92,7 +92,7 @@ impl Exec<'_> {
     fn wait(
         &self,
         mut child: Child,
-        family: &mut Family,
+        tree: &mut ProcessTree,
         input: Vec<u8>,
         lease: &Lease,
         extend: impl Fn() -> Result<()>,
@@ -119,14 +119,14 @@ impl Exec<'_> {
                 status => break status?.context("can't wait for the command")?,
             }
             if !may_live()? {
-                family.kill();
+                tree.kill();
             } else if !is_late && began.elapsed() >= self.timeout {
                 is_late = true;
-                family.signal(Some(Signal::SIGTERM));
+                tree.signal(Some(Signal::SIGTERM));
             }
         };
         // After SIGTERM the shell ends at once, while its child processes may still clean up.
-        while is_late && family.signal(None) && may_live()? {
+        while is_late && tree.signal(None) && may_live()? {
             thread::sleep(TICK);
         }
         let ending = match status.code() {

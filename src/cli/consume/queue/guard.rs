@@ -15,8 +15,8 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::SigSet;
 use nix::unistd::{Pid, read};
 
-use super::family::Family;
 use super::post::url::PASSWORD_VARIABLE;
+use super::process_tree::ProcessTree;
 
 /// The `hutong` program runs as the guard process if its first argument, `argv[0]`, is this name.
 pub const NAME: &str = "hutong-guard";
@@ -76,7 +76,7 @@ struct WatchedCommand {
 
 impl WatchedCommand {
     fn kill(&self) {
-        Family::new(Pid::from_raw(self.session as i32), self.mark).kill();
+        ProcessTree::new(Pid::from_raw(self.session as i32), self.mark).kill();
     }
 }
 

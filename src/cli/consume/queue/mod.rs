@@ -11,20 +11,20 @@
 //!   `lease`
 //! - `breaker` decides when a job is tried, and whether a failure is the job's own
 //! - `policy` knows what the group does with a job that keeps failing
-//! - `exec` runs a command for a task, `family` finds the command's processes, and `guard` ends the
-//!   commands of a killed worker
+//! - `exec` runs a command for a task, `process_tree` finds the command's processes, and `guard`
+//!   ends the commands of a killed worker
 //! - `post` sends a task to an endpoint
 
 mod board;
 mod breaker;
 mod exec;
-mod family;
 pub mod guard;
 mod lease;
 mod link;
 mod policy;
 pub mod post;
 mod printing;
+mod process_tree;
 mod routes;
 mod runner;
 mod start;

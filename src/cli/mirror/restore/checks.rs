@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::super::places::{AllEnds, bounds};
+use super::super::positions::{AllEnds, bounds};
 use super::RestoreArgs;
 use crate::cli::complain;
 use crate::cli::output::human_count;
@@ -135,9 +135,11 @@ pub fn retention(
     let tiered = topics.iter().filter(|topic| topic.stored.has_packs);
     let tiered = Vec::from_iter(tiered.map(|topic| topic.name.clone()));
     let mut queued = Queued::new();
-    for (key, place) in groups.values().filter(|it| it.kind == SHARE).flat_map(|it| &it.places) {
-        let first = queued.entry(key.clone()).or_insert(place.start);
-        *first = place.start.min(*first);
+    for (key, position) in
+        groups.values().filter(|it| it.kind == SHARE).flat_map(|it| &it.positions)
+    {
+        let first = queued.entry(key.clone()).or_insert(position.start);
+        *first = position.start.min(*first);
     }
     counts.retain(|name, _| !tiered.contains(name));
     for (key, first) in kept_from(&mut pair.source, &tiered, &bounds(ends), &queued)? {

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::super::places::{AllEnds, bounds};
+use super::super::positions::{AllEnds, bounds};
 use super::super::promote::open;
-use super::super::wait::{Hopeless, audited_ends};
+use super::super::wait::{Hopeless, checked_ends};
 use super::RestoreArgs;
 use super::checks::{self, LEAVE_OUT};
 use crate::cli::complain;
@@ -16,8 +16,8 @@ use crate::cli::output::{human_bytes, human_count};
 use crate::cli::progress::Progress;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{code_of, is_denial};
-use hutong_client::mirror::audit::{Obstacle, SampledRecord, audit_open};
 use hutong_client::mirror::groups::{self, Groups, Sides, Wins};
+use hutong_client::mirror::prefix_check::{Obstacle, SampledRecord, check_open_prefixes};
 use hutong_client::mirror::relation::Relation;
 use hutong_client::mirror::run::{Mirror, Options};
 use hutong_client::mirror::settings::{follow, inherit_again};
@@ -169,8 +169,10 @@ fn unfinished(pair: &mut Pair, names: &[String]) -> Result<Vec<Topic>> {
     if let Some(part) = parts.iter().find(|part| part.copy.is_none()) {
         bail!(taken(part.topic()));
     }
-    for (part, audited) in parts.iter().zip(audit_open(pair, &parts, SampledRecord::FirstShared)) {
-        match audited {
+    for (part, checked) in
+        parts.iter().zip(check_open_prefixes(pair, &parts, SampledRecord::FirstShared))
+    {
+        match checked {
             Ok(()) => {}
             Err(Obstacle::Waits(why)) => bail!("{part}: {why}"),
             Err(Obstacle::Stopped(_)) => bail!(taken(part.topic())),
@@ -297,7 +299,7 @@ fn copy_records(
 fn whole_ends(pair: &mut Pair, names: &[String]) -> Result<AllEnds> {
     let topics = copies(pair, names)?;
     let parts = mirrored(&topics);
-    let ends = audited_ends(pair, &parts)?;
+    let ends = checked_ends(pair, &parts)?;
     let known = || parts.iter().copied().zip(ends.iter().copied());
     if let Some((part, Ends { end, source_end, .. })) = known().find(|(_, ends)| ends.lag() > 0) {
         bail!("{part} is copied up to offset {end} of {source_end}");

@@ -46,9 +46,9 @@ fn take(cursor: &mut Cursor, log: &[Vec<u8>]) -> Result<Vec<i64>, String> {
     let data = data.with_aborted_transactions(Some(vec![aborted]));
     let fetched = Fetched::new(data.with_records(Some(log.concat().into())), cursor.next, true);
     let (end, mut offsets) = (cursor.end, Vec::new());
-    if let Some(excerpt) = cursor.take(&fetched, NOW).map_err(|why| why.to_string())? {
-        assert_eq!(check(&excerpt), Ok(()));
-        let (from, all) = split(&excerpt).unwrap();
+    if let Some(copied_range) = cursor.take(&fetched, NOW).map_err(|why| why.to_string())? {
+        assert_eq!(check(&copied_range), Ok(()));
+        let (from, all) = split(&copied_range).unwrap();
         for (range, header) in batches(all) {
             let unpacked = Unpacked::new(&all[range], &mut 9999).unwrap();
             let sign = if header.is_control() { -1 } else { 1 };

@@ -76,14 +76,14 @@ impl ConsumerGroup {
         }
         let epoch = self.state.epoch();
         self.update(&id, profile, matches!(place, Membership::New), env, records);
-        let news = self.state.epoch() > epoch;
+        let has_new_epoch = self.state.epoch() > epoch;
         let changed = self.reconcile(&id, request.owned.as_ref(), env, records);
         self.timers.session(&id, env.now + env.settings.session_timeout);
         self.timers.no_longer_classic(&id);
         let current = &self.state.members()[&id].current;
         Ok(HeartbeatAnswer {
             member_epoch: current.epoch,
-            heartbeat_interval: self.next_heartbeat(news, env),
+            heartbeat_interval: self.next_heartbeat(has_new_epoch, env),
             assignment: (changed || is_full(request)).then(|| current.assigned.clone()),
             member_id: id,
         })

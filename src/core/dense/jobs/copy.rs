@@ -1,9 +1,9 @@
 //! Copies blocks between nodes: one node reads and sends them, and the other stores them in a file
 //! of its own.
 //!
-//! Batches are sent as *batch ranges* (`Parcel`). A batch range with special values in its fields
-//! is a notice instead. *Salvaged batches* are those batches of a damaged block that look intact
-//! (see `repair`).
+//! Batches are sent as *batch ranges* (`BatchRange`). A batch range with special values in its
+//! fields is a notice instead. *Salvaged batches* are those batches of a damaged block that look
+//! intact (see `repair`).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,14 +12,14 @@ use bytes::Bytes;
 
 use super::NewFile;
 use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
-use crate::dense::repair::Wreck;
+use crate::dense::repair::DamagedBlock;
 use crate::dense::{Block, Cleaned, Storage};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
 /// All batches that a node has for a range of one partition's offsets, as sent to another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parcel {
+pub struct BatchRange {
     pub key: PartitionKey,
     pub offsets: Range<Offset>,
     pub max_timestamp: i64,
@@ -30,23 +30,23 @@ pub struct Parcel {
     pub batches: Bytes,
 }
 
-impl Parcel {
+impl BatchRange {
     /// Makes a notice for another node, in place of records: the partition's `offsets` are in the
     /// bucket, as are all earlier ones that still exist.
-    pub fn packed(key: PartitionKey, offsets: Range<Offset>) -> Parcel {
+    pub fn packed(key: PartitionKey, offsets: Range<Offset>) -> BatchRange {
         let (purged, dropped) = (Offset(i64::MAX), Offset(0));
-        Parcel { key, offsets, max_timestamp: i64::MAX, purged, dropped, batches: Bytes::new() }
+        BatchRange { key, offsets, max_timestamp: i64::MAX, purged, dropped, batches: Bytes::new() }
     }
 
     /// Whether this is the notice that its offsets are in the bucket.
     pub fn is_packed(&self) -> bool {
-        *self == Parcel::packed(self.key, self.offsets.clone())
+        *self == BatchRange::packed(self.key, self.offsets.clone())
     }
 
     /// Wraps the batches of a damaged block that look intact, to send them to another node.
     /// `purged` is set to -1, so that a release which doesn't expect such batches ignores them.
-    fn of_spares(key: PartitionKey, batches: Bytes) -> Parcel {
-        Parcel {
+    fn of_salvaged(key: PartitionKey, batches: Bytes) -> BatchRange {
+        BatchRange {
             key,
             offsets: Offset(-1)..Offset(i64::MAX),
             max_timestamp: i64::MIN,
@@ -57,15 +57,15 @@ impl Parcel {
     }
 
     /// Whether the batches were salvaged from a damaged block, and only look intact.
-    pub fn has_spares(&self) -> bool {
+    pub fn is_salvaged(&self) -> bool {
         self.offsets.start == Offset(-1)
     }
 
     /// Makes a notice for another node, in place of records: the leader lacks the partition's
     /// `offsets`, and an entry that it has yet to commit deletes them. A release that doesn't know
     /// this notice ignores it.
-    pub fn being_deleted(key: PartitionKey, offsets: Range<Offset>) -> Parcel {
-        Parcel {
+    pub fn being_deleted(key: PartitionKey, offsets: Range<Offset>) -> BatchRange {
+        BatchRange {
             key,
             offsets: Offset(-2)..offsets.end,
             max_timestamp: i64::MIN,
@@ -84,7 +84,7 @@ impl Parcel {
 /// The task that reads blocks, to send their batches to another node.
 #[derive(Debug)]
 pub struct Give {
-    parcels: std::vec::IntoIter<(Parcel, Option<Block>)>,
+    batch_ranges: std::vec::IntoIter<(BatchRange, Option<Block>)>,
     given: Given,
 }
 
@@ -92,44 +92,53 @@ pub struct Give {
 /// read.
 #[derive(Debug, Default)]
 pub struct Given {
-    pub parcels: Vec<Parcel>,
+    pub batch_ranges: Vec<BatchRange>,
     pub rotten: Vec<(PartitionKey, Block)>,
 }
 
 impl Give {
     /// A task that fills each batch range from its block. A range without a block stays empty.
-    pub fn new(parcels: Vec<(Parcel, Option<Block>)>) -> Give {
-        Give { parcels: parcels.into_iter(), given: Given::default() }
+    pub fn new(batch_ranges: Vec<(BatchRange, Option<Block>)>) -> Give {
+        Give { batch_ranges: batch_ranges.into_iter(), given: Given::default() }
     }
 
     /// The blocks that are still to be read.
     pub(super) fn blocks(&self) -> impl Iterator<Item = (PartitionKey, Block)> {
-        self.parcels.as_slice().iter().filter_map(|(parcel, block)| Some((parcel.key, (*block)?)))
+        self.batch_ranges
+            .as_slice()
+            .iter()
+            .filter_map(|(batch_range, block)| Some((batch_range.key, (*block)?)))
     }
 
     pub(super) fn advance(&mut self, files: &mut JobFiles, storage: &mut dyn Storage) -> Progress {
         let next = self
-            .parcels
+            .batch_ranges
             .as_slice()
             .iter()
-            .map_while(|(parcel, block)| Some((parcel.key, (*block)?)));
+            .map_while(|(batch_range, block)| Some((batch_range.key, (*block)?)));
         if let Some(progress) = files.prepare(storage, next) {
             return progress;
         }
-        let Some((mut parcel, block)) = self.parcels.next() else {
+        let Some((mut batch_range, block)) = self.batch_ranges.next() else {
             return Progress::Done(Done::Given(std::mem::take(&mut self.given)));
         };
         if let Some(block) = block {
-            let Ok(batches) = files.reader.read(storage, files.group, parcel.key, block) else {
-                self.given.rotten.push((parcel.key, block));
-                if let Some(wreck) = Wreck::read(storage, files.group, parcel.key, block) {
-                    self.given.parcels.push(Parcel::of_spares(parcel.key, wreck.spares().into()));
+            let Ok(batches) = files.reader.read(storage, files.group, batch_range.key, block)
+            else {
+                self.given.rotten.push((batch_range.key, block));
+                if let Some(damaged_block) =
+                    DamagedBlock::read(storage, files.group, batch_range.key, block)
+                {
+                    self.given.batch_ranges.push(BatchRange::of_salvaged(
+                        batch_range.key,
+                        damaged_block.salvaged_batches().into(),
+                    ));
                 }
                 return Progress::Bytes(block.read_bytes());
             };
-            parcel.batches = Bytes::copy_from_slice(batches);
+            batch_range.batches = Bytes::copy_from_slice(batches);
         }
-        self.given.parcels.push(parcel);
+        self.given.batch_ranges.push(batch_range);
         Progress::Bytes(block.map_or(0, |block| block.read_bytes()))
     }
 }
@@ -137,47 +146,53 @@ impl Give {
 /// The task that writes batch ranges from another node to a new dense file.
 #[derive(Debug)]
 pub struct Store {
-    pub parcels: Vec<Parcel>,
+    pub batch_ranges: Vec<BatchRange>,
     /// Whether the batches replace larger blocks, so that the file may use the disk's reserve.
     pub frees_space: bool,
     /// This node's damaged blocks whose batches are to be saved. The key is the index of an empty
-    /// element of `parcels`, which stands for the block. That element is replaced by the batches
-    /// that can be saved with the help of the other `parcels` and the `spares`.
-    pub wrecks: BTreeMap<usize, Block>,
-    pub spares: Vec<Parcel>,
+    /// element of `batch_ranges`, which stands for the block. That element is replaced by the
+    /// batches that can be saved with the help of the other `batch_ranges` and the
+    /// `salvaged_batches`.
+    pub damaged_blocks: BTreeMap<usize, Block>,
+    pub salvaged_batches: Vec<BatchRange>,
     output: NewFile,
     cleaned: Vec<(PartitionKey, Cleaned)>,
     stored: usize,
 }
 
 impl Store {
-    /// A task that writes `parcels` to `output`. `cleaned` is the state of the partitions'
+    /// A task that writes `batch_ranges` to `output`. `cleaned` is the state of the partitions'
     /// compaction once they have these batches.
     pub fn new(
         output: NewFile,
-        parcels: Vec<Parcel>,
+        batch_ranges: Vec<BatchRange>,
         cleaned: Vec<(PartitionKey, Cleaned)>,
     ) -> Store {
         Store {
-            parcels,
+            batch_ranges,
             frees_space: false,
-            wrecks: BTreeMap::new(),
-            spares: Vec::new(),
+            damaged_blocks: BTreeMap::new(),
+            salvaged_batches: Vec::new(),
             output,
             cleaned,
             stored: 0,
         }
     }
 
-    fn fill_from(&mut self, at: usize, wreck: Option<Wreck>) {
-        let empty @ Parcel { key, .. } = self.parcels.remove(at);
-        let others = self.parcels.iter().chain(&self.spares).filter(|parcel| parcel.key == key);
-        let others = others.map(|parcel| &parcel.batches[..]);
-        let saved = wreck.map(|wreck| wreck.save(empty.offsets.clone(), others));
+    fn fill_from(&mut self, at: usize, damaged_block: Option<DamagedBlock>) {
+        let empty @ BatchRange { key, .. } = self.batch_ranges.remove(at);
+        let others = self
+            .batch_ranges
+            .iter()
+            .chain(&self.salvaged_batches)
+            .filter(|batch_range| batch_range.key == key);
+        let others = others.map(|batch_range| &batch_range.batches[..]);
+        let saved =
+            damaged_block.map(|damaged_block| damaged_block.save(empty.offsets.clone(), others));
         for (offsets, batches) in saved.into_iter().flatten().rev() {
-            self.parcels.insert(at, Parcel { offsets, batches: batches.into(), ..empty });
+            self.batch_ranges.insert(at, BatchRange { offsets, batches: batches.into(), ..empty });
         }
-        if self.parcels.iter().all(|parcel| parcel.key != key) {
+        if self.batch_ranges.iter().all(|batch_range| batch_range.key != key) {
             self.cleaned.retain(|(of, _)| *of != key);
         }
     }
@@ -187,27 +202,37 @@ impl Store {
         files: &mut JobFiles,
         storage: &mut dyn Storage,
     ) -> Result<Progress, Stop> {
-        if let Some((at, block)) = self.wrecks.pop_last() {
-            self.fill_from(at, Wreck::read(storage, files.group, self.parcels[at].key, block));
+        if let Some((at, block)) = self.damaged_blocks.pop_last() {
+            self.fill_from(
+                at,
+                DamagedBlock::read(storage, files.group, self.batch_ranges[at].key, block),
+            );
             return Ok(Progress::Bytes(block.read_bytes()));
         }
-        if self.parcels.is_empty() {
+        if self.batch_ranges.is_empty() {
             return Ok(Progress::Done(Done::Stored));
         }
         let Some(writer) = &mut files.writer else {
-            let bytes = self.parcels.iter().map(|parcel| parcel.batches.len() as u64).sum();
+            let bytes =
+                self.batch_ranges.iter().map(|batch_range| batch_range.batches.len() as u64).sum();
             return files.create(storage, self.output, bytes, self.frees_space);
         };
-        let Some(parcel) = self.parcels.get(self.stored) else {
+        let Some(batch_range) = self.batch_ranges.get(self.stored) else {
             files.finish(storage, std::mem::take(&mut self.cleaned))?;
             return Ok(Progress::Done(Done::Stored));
         };
         self.stored += 1;
-        let offsets = parcel.offsets.clone();
-        writer.add(storage, parcel.key, offsets, &parcel.batches, parcel.max_timestamp)?;
+        let offsets = batch_range.offsets.clone();
+        writer.add(
+            storage,
+            batch_range.key,
+            offsets,
+            &batch_range.batches,
+            batch_range.max_timestamp,
+        )?;
         // Batches that arrived separately stay in separate blocks, since the sending node may have
         // kept them apart because of their age.
         writer.cut(storage)?;
-        Ok(Progress::Bytes(parcel.batches.len()))
+        Ok(Progress::Bytes(batch_range.batches.len()))
     }
 }

@@ -4,8 +4,8 @@
 //! A file's own directory says which bytes to erase. The segment's header is erased last, once the
 //! other zeros are on disk. So an interrupted job can simply be run again.
 
+use crate::dense::dead_extents::{DeadExtents, HEADER, cost_of};
 use crate::dense::jobs::{Done, Progress, STEP_BYTES};
-use crate::dense::remains::{HEADER, Remains, cost_of};
 use crate::dense::{Directory, Storage};
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
@@ -16,7 +16,7 @@ pub struct Erase {
     /// The files with their lengths. The last one is being erased.
     files: Vec<(DenseId, u64)>,
     /// The bytes that are still to be erased in the current file, once its directory is read.
-    left: Option<Remains>,
+    left: Option<DeadExtents>,
     erased: Erased,
 }
 
@@ -36,7 +36,7 @@ impl Erase {
         };
         let result = match self.left.take() {
             Some(left) => Ok(left),
-            None => read_remains(group, file, bytes, storage),
+            None => read_dead_extents(group, file, bytes, storage),
         };
         let result = result.and_then(|left| self.erase_some(group, file, left, storage));
         if self.left.is_none() {
@@ -52,7 +52,7 @@ impl Erase {
         &mut self,
         group: RaftGroupId,
         file: DenseId,
-        mut left: Remains,
+        mut left: DeadExtents,
         storage: &mut dyn Storage,
     ) -> Result<bool, IoFailure> {
         if left.extents.is_empty() {
@@ -69,16 +69,16 @@ impl Erase {
     }
 }
 
-fn read_remains(
+fn read_dead_extents(
     group: RaftGroupId,
     file: DenseId,
     bytes: u64,
     storage: &mut dyn Storage,
-) -> Result<Remains, IoFailure> {
+) -> Result<DeadExtents, IoFailure> {
     let directory = Directory::read(group, file, bytes, &mut |at, into| {
         storage.read(group, file, at, into).map_err(|failure| failure.to_string())
     });
-    let remains =
-        directory.and_then(|directory| directory.remains.ok_or("its directory has changed".into()));
-    remains.map_err(IoFailure::Failed)
+    let dead_extents = directory
+        .and_then(|directory| directory.dead_extents.ok_or("its directory has changed".into()));
+    dead_extents.map_err(IoFailure::Failed)
 }

@@ -2,21 +2,21 @@
 //! each block's list of runs, and a directory, to the segment.
 //!
 //! The records of compacted topics are copied to another file first. The disk blocks that they
-//! leave are dead extents, which are erased later (see `remains`).
+//! leave are dead extents, which are erased later (see `dead_extents`).
 
 use std::collections::BTreeMap;
 
 use crate::dense::block::{SEAL_BYTES, bytes_of};
+use crate::dense::dead_extents::{DeadExtents, Erasure, RunSpan};
 use crate::dense::gather::{Gather, SweptBlock};
-use crate::dense::jobs::settle::{Pass, Stretch};
+use crate::dense::jobs::settle::{SettleProgress, Stretch};
 use crate::dense::jobs::settler::Settler;
 use crate::dense::jobs::walk::{Met, Visited, Walk};
 use crate::dense::jobs::{Done, JobFiles, NewFile, Progress, Stop};
 use crate::dense::outline::Run;
-use crate::dense::remains::{Erasure, Remains, RunSpan};
 use crate::dense::{Block, Class, Directory, Storage};
+use crate::journal::buffer::align_up;
 use crate::journal::format::SEGMENT_HEADER_BYTES;
-use crate::journal::page::align_up;
 use hutong_protocol::limits::DENSE_BLOCK_BYTES;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
@@ -142,7 +142,11 @@ impl Keep {
         }
         let reached = Position(until.0 + SEGMENT_HEADER_BYTES);
         let settlers = std::mem::take(&mut self.settlers);
-        Ok(Progress::Done(Done::Settled(Pass { reached, settlers, ..Pass::default() })))
+        Ok(Progress::Done(Done::Settled(SettleProgress {
+            reached,
+            settlers,
+            ..SettleProgress::default()
+        })))
     }
 
     /// Decides which runs stay in the segment, and which are copied to a file of their own.
@@ -166,10 +170,10 @@ impl Keep {
                 bytes: run.bytes,
                 leaves: leaves(run),
             });
-            let remains = Remains::of(self.segment(), segment_bytes, places)?;
-            ((bytes > 0 || has_deadline) && bytes <= memory_bytes).then_some((from, remains))
+            let dead_extents = DeadExtents::of(self.segment(), segment_bytes, places)?;
+            ((bytes > 0 || has_deadline) && bytes <= memory_bytes).then_some((from, dead_extents))
         });
-        let (from, remains) = chosen.unzip();
+        let (from, dead_extents) = chosen.unzip();
         let leaves = |run: &mut Run| from.is_some_and(|from| compacted.erasure(run) >= from);
         let leaving = runs.extract_if(.., leaves).collect();
         let class = match runs.iter().map(|run| compacted.erasure(run)).max().unwrap_or_default() {
@@ -186,7 +190,7 @@ impl Keep {
             self.sweep.get_or_insert_default().add(key, block, extent);
         }
         let (lists, blocks) = self.list_blocks(runs);
-        let directory = Directory { remains, ..Directory::new(self.file, class, blocks) };
+        let directory = Directory { dead_extents, ..Directory::new(self.file, class, blocks) };
         self.staying = Some(FileEnd { lists, directory });
         Progress::Bytes(0)
     }

@@ -44,7 +44,7 @@ const ITEM_BYTES_MIN: usize = 256;
 /// A job slot, in which a group runs one job at a time. Jobs in different slots run side by side,
 /// so that a long merge doesn't hold up the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Lane {
+pub enum JobSlot {
     Settle,
     Rewrite,
     Answer,
@@ -110,7 +110,7 @@ impl Task {
 #[derive(Debug)]
 pub struct Report {
     pub group: RaftGroupId,
-    pub lane: Lane,
+    pub job_slot: JobSlot,
     /// The files that the job has written. They are on disk, even if the job has failed afterwards.
     pub files: Vec<Directory>,
     pub outcome: Result<Done, Stop>,
@@ -126,7 +126,7 @@ impl Report {
 /// The result of a job that has succeeded.
 #[derive(Debug)]
 pub enum Done {
-    Settled(settle::Pass),
+    Settled(settle::SettleProgress),
     /// The segment can't be kept as a dense file, so its records must be copied. The value is the
     /// disk's failure, if that was the reason.
     Unkept(Option<IoFailure>),
@@ -216,12 +216,12 @@ impl Job {
     }
 
     /// The job slot in which the job runs. Jobs of one slot run one after the other.
-    pub fn lane(&self) -> Lane {
+    pub fn job_slot(&self) -> JobSlot {
         match self.task {
-            Task::Settle(_) | Task::Keep(_) => Lane::Settle,
-            Task::Rewrite(_) | Task::Check(_) | Task::Erase(_) | Task::Store(_) => Lane::Rewrite,
-            Task::Give(_) => Lane::Answer,
-            Task::Pack(_) => Lane::Pack,
+            Task::Settle(_) | Task::Keep(_) => JobSlot::Settle,
+            Task::Rewrite(_) | Task::Check(_) | Task::Erase(_) | Task::Store(_) => JobSlot::Rewrite,
+            Task::Give(_) => JobSlot::Answer,
+            Task::Pack(_) => JobSlot::Pack,
         }
     }
 
@@ -261,7 +261,7 @@ impl Job {
             storage.discard(self.group, writer.file());
         }
         let files = std::mem::take(&mut job_files.files);
-        Some(Report { group: self.group, lane: self.lane(), files, outcome })
+        Some(Report { group: self.group, job_slot: self.job_slot(), files, outcome })
     }
 }
 

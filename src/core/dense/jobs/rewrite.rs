@@ -60,7 +60,7 @@ pub struct Round {
 
 /// How a round of compaction is divided into files.
 #[derive(Clone, Copy, Debug)]
-pub struct Pieces {
+pub struct OutputFiles {
     /// One file of the round ends once it has this many bytes.
     pub bytes: u64,
     /// The highest file number that the round of compaction may use.
@@ -77,7 +77,7 @@ pub struct Rewrite {
     frees_space: bool,
     /// The next file needs at most this many bytes of free disk space.
     room: u64,
-    pieces: Option<Pieces>,
+    output_files: Option<OutputFiles>,
     keys: KeyMap,
     /// The index in `sources` of the first partition in the file that is being written.
     first_source: usize,
@@ -104,7 +104,7 @@ impl Rewrite {
             output,
             frees_space,
             room: u64::MAX,
-            pieces: None,
+            output_files: None,
             keys,
             first_source: 0,
             source: 0,
@@ -118,8 +118,8 @@ impl Rewrite {
 
     /// Makes the task write several files instead of one. The first file is only begun if the disk
     /// has `room` free bytes.
-    pub(crate) fn in_pieces(self, pieces: Pieces, room: u64) -> Rewrite {
-        Rewrite { pieces: Some(pieces), room, ..self }
+    pub(crate) fn in_output_files(self, output_files: OutputFiles, room: u64) -> Rewrite {
+        Rewrite { output_files: Some(output_files), room, ..self }
     }
 
     pub(super) fn advance(
@@ -147,12 +147,12 @@ impl Rewrite {
             self.copied = 0;
             return Ok(Progress::Bytes(0));
         };
-        if let Some(pieces) = self.pieces
-            && writer.bytes() >= pieces.bytes
-            && self.output.file < pieces.last
+        if let Some(output_files) = self.output_files
+            && writer.bytes() >= output_files.bytes
+            && self.output.file < output_files.last
         {
             self.output.file = DenseId(self.output.file.0 + 1);
-            self.room = pieces.room;
+            self.room = output_files.room;
             return self.finish(job_files, storage, now);
         }
         self.copied += 1;

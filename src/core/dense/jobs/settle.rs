@@ -40,7 +40,7 @@ pub struct Stretch {
 
 /// How far a settle job has come, and the damage that it has found.
 #[derive(Debug, Default)]
-pub struct Pass {
+pub struct SettleProgress {
     /// The position of an intact entry, before which all records of the job's partitions are
     /// settled.
     pub reached: Position,
@@ -75,7 +75,7 @@ pub struct Settle {
     /// When the entry after the last damaged part was appended, in milliseconds since 1970. The
     /// lost records are taken to be that old.
     lost_until_ms: i64,
-    pass: Pass,
+    progress: SettleProgress,
     /// The runs that were read. They are sorted in reverse before writing, and taken from the end.
     runs: Vec<Gathered>,
     data: Vec<u8>,
@@ -119,7 +119,7 @@ impl Settle {
             stage: Stage::Gathering,
             hole: None,
             lost_until_ms: i64::MIN,
-            pass: Pass { reached: stretch.from, ..Pass::default() },
+            progress: SettleProgress { reached: stretch.from, ..SettleProgress::default() },
             runs: Vec::new(),
             data: Vec::new(),
         }
@@ -136,8 +136,8 @@ impl Settle {
         let Some(run) = self.runs.last() else {
             self.data.clear();
             storage.swap_memory(&mut self.data);
-            self.pass.settlers = std::mem::take(&mut self.settlers);
-            return Ok(Progress::Done(Done::Settled(std::mem::take(&mut self.pass))));
+            self.progress.settlers = std::mem::take(&mut self.settlers);
+            return Ok(Progress::Done(Done::Settled(std::mem::take(&mut self.progress))));
         };
         let class = run.class;
         let Some(writer) = &mut job_files.writer else {
@@ -172,7 +172,7 @@ impl Settle {
                 self.hole.get_or_insert(walk.cursor);
                 walk.skip();
                 let searches = self.lasting_holes.is_some() || self.looks_behind_damage;
-                (searches && self.pass.holes.len() < DAMAGED_PLACES_MAX, 0)
+                (searches && self.progress.holes.len() < DAMAGED_PLACES_MAX, 0)
             }
         };
         if goes_on && walk.cursor.position < limit {
@@ -180,7 +180,7 @@ impl Settle {
             return Ok(Progress::Bytes(bytes.max(ENTRY_ALIGN_BYTES)));
         }
         match std::mem::replace(&mut self.stage, Stage::Writing) {
-            Stage::Gathering => self.pass.damage = self.hole.map(Cursor::into_pair),
+            Stage::Gathering => self.progress.damage = self.hole.map(Cursor::into_pair),
             Stage::Counting(unseen) if goes_on && self.hole.is_none() => {
                 for index in unseen {
                     self.settlers[index].has_none_before(limit);
@@ -194,7 +194,7 @@ impl Settle {
             // reports the largest value, and the partition's index lowers it to the one it knows.
             settler.bytes_before = u64::MAX;
         }
-        self.pass.met_bad_sector = walk.met_bad_sector;
+        self.progress.met_bad_sector = walk.met_bad_sector;
         self.runs
             .sort_unstable_by_key(|run| std::cmp::Reverse((run.class, run.key, run.data.start)));
         Ok(Progress::Bytes(size_of_val(&self.runs[..])))
@@ -213,20 +213,20 @@ impl Settle {
                 _ if is_lasting => self.lost_until_ms = visited.entry.header.appended_at.0,
                 Stage::Gathering => {
                     self.stage = Stage::Scouting;
-                    self.pass.damage = Some(damage.into_pair());
+                    self.progress.damage = Some(damage.into_pair());
                 }
                 Stage::Counting(_) => return false,
                 _ => {}
             }
-            self.pass.holes.push(start..position);
+            self.progress.holes.push(start..position);
         }
         let Stretch { until, limit, memory_bytes, .. } = self.stretch;
         let is_full = self.data.len() + size_of_val(&self.runs[..]) >= memory_bytes;
         let is_last = visited.is_proven && (position >= until || end >= limit || is_full);
         match &mut self.stage {
             Stage::Gathering if is_last => {
-                self.pass.reached = position;
-                if self.pass.holes.is_empty() {
+                self.progress.reached = position;
+                if self.progress.holes.is_empty() {
                     return false;
                 }
                 let unseen = (0..self.settlers.len()).filter(|at| self.settlers[*at].has_more());
@@ -235,7 +235,7 @@ impl Settle {
             }
             Stage::Gathering => {
                 if visited.has_records {
-                    self.pass.reached = position;
+                    self.progress.reached = position;
                 }
                 self.gather(visited);
                 true
@@ -273,7 +273,7 @@ impl Settle {
             let all = 0..self.settlers.len();
             let unseen = all.filter(|at| self.settlers[*at].has_more_to_copy());
             self.stage = Stage::LookingBehind(unseen.collect());
-            self.pass.damage = Some(damage.into_pair());
+            self.progress.damage = Some(damage.into_pair());
         }
     }
 

@@ -1,9 +1,9 @@
 //! Reads the journal for a job, entry by entry, and skips stale entries.
 //!
 //! An entry is *stale* if Raft has truncated it, but the disk still returns it
-//! (`shard/replication/lineage`). A job knows the terms of the records that it settles, so it never
-//! copies a record of a stale entry. But a stale entry may also hide the valid records that
-//! replaced it. So a job only ends at an entry that is *verified* not to be stale. Through the
+//! (`shard/replication/checksum_chain`). A job knows the terms of the records that it settles, so
+//! it never copies a record of a stale entry. But a stale entry may also hide the valid records
+//! that replaced it. So a job only ends at an entry that is *verified* not to be stale. Through the
 //! checksum chain, that entry also verifies all entries before it.
 
 use std::ops::Range;
@@ -116,15 +116,15 @@ impl Walk {
         let found = self.window.entry_behind(&mut source, at, follows).map_err(failed)?;
         let Some(entry) = found else { return Ok(Met::Nothing) };
         let mut records = entry.runs().filter(|(run, _)| run.kind == RunKind::Records);
-        let is_genuine = records.find_map(|(run, _)| {
+        let is_verified = records.find_map(|(run, _)| {
             settlers[*self.by_key.get(&run.partition)?].knows(run.last_offset, entry.header.term)
         });
-        if is_genuine == Some(false) {
+        if is_verified == Some(false) {
             self.stale = Some(entry.header.position);
             return Ok(Met::Stale);
         }
         self.cursor = Cursor { position: entry.end(), previous_crc: Some(entry.crc) };
-        let has_records = is_genuine.is_some();
+        let has_records = is_verified.is_some();
         let is_proven = has_records || entry.header.term == self.term;
         Ok(Met::Entry(Visited { entry, has_records, is_proven, by_key: &self.by_key }))
     }

@@ -37,7 +37,7 @@ impl Rig {
 
     /// The sizes of the writes under way.
     fn write_bytes(&self) -> Vec<usize> {
-        self.writes.iter().map(|(.., page)| page.bytes().len()).collect()
+        self.writes.iter().map(|(.., buffer)| buffer.bytes().len()).collect()
     }
 
     /// Appends flushed entries until the segment has this many disk blocks left.
@@ -104,7 +104,7 @@ fn large_entries_are_not_copied_to_go_together() {
     (0..12).for_each(|_| _ = rig.append(200 << 10));
     (0..4).for_each(|_| rig.complete(0));
     assert_eq!(rig.writes.len(), 8);
-    assert!(rig.writes.iter().all(|(.., page)| page.bytes().len() == 204 << 10));
+    assert!(rig.writes.iter().all(|(.., buffer)| buffer.bytes().len() == 204 << 10));
 }
 
 /// Recovery relies on this limit. It takes a later entry as proof that entries far before it were
@@ -115,7 +115,7 @@ fn entries_in_flight_are_bounded() {
     let mut completed = 0;
     while completed < 500 {
         (0..70).for_each(|_| _ = rig.append(10));
-        let out: usize = rig.writes.iter().map(|(.., page)| page.bytes().len() / 4096).sum();
+        let out: usize = rig.writes.iter().map(|(.., buffer)| buffer.bytes().len() / 4096).sum();
         assert!(rig.writes.len() <= 8 && out <= 64, "{out} in {} writes", rig.writes.len());
         completed += rig.writes[0].3.bytes().len() / 4096;
         rig.complete(0);
@@ -224,7 +224,7 @@ fn what_a_cut_left_behind_does_not_come_back() {
 }
 
 #[test]
-fn what_was_cut_off_at_a_segments_end_does_not_come_back() {
+fn what_was_truncated_at_a_segments_end_does_not_come_back() {
     let mut rig = Rig::new();
     rig.fill_segment_but(2);
     let (end, crc) = (rig.journal.append_position(), rig.journal.last_crc);
@@ -286,7 +286,7 @@ fn a_missing_segment_is_named() {
 fn every_flipped_byte_of_an_entry_is_seen() {
     let mut rig = Rig::new();
     let position = rig.append_flushed(300);
-    let bytes = rig.journal.recent(position).unwrap().page.bytes().to_vec();
+    let bytes = rig.journal.recent(position).unwrap().buffer.bytes().to_vec();
     let end = 80 + 40 + 300;
     for at in 0..end {
         let mut flipped = bytes.clone();
@@ -316,10 +316,10 @@ fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
     ours.carry();
     assert_eq!(ours.disk.segments(), [1, 2, 3].map(SegmentId), "the old ones are gone");
     for Appended { position, end, .. } in theirs.entries.split_off(from) {
-        let page = theirs.read(position, end.0 - position.0);
-        let crc = Entry::read(page.bytes(), position).expect("it is whole").crc;
-        assert_eq!(ours.journal.due(page.bytes().len()), Some(position));
-        ours.journal.copy(position, page, crc);
+        let buffer = theirs.read(position, end.0 - position.0);
+        let crc = Entry::read(buffer.bytes(), position).expect("it is whole").crc;
+        assert_eq!(ours.journal.due(buffer.bytes().len()), Some(position));
+        ours.journal.copy(position, buffer, crc);
         ours.carry();
         ours.complete(0);
     }
@@ -333,6 +333,6 @@ fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
     };
     let (here, there) = (run(&mut ours), run(&mut theirs));
     assert_eq!(here, there);
-    let entry = |rig: &Rig| rig.journal.recent(here).expect("it is new").page.bytes().to_vec();
+    let entry = |rig: &Rig| rig.journal.recent(here).expect("it is new").buffer.bytes().to_vec();
     assert_eq!(entry(&ours), entry(&theirs));
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::journal::buffer::Buffer;
 use crate::journal::format::{Run, RunKind};
-use crate::journal::page::Page;
 use crate::journal::segments::Segments;
 use crate::journal::source::SegmentSource;
 use crate::journal::{Appended, EntryStamp, Journal, JournalOutput, JournalTail};
@@ -60,7 +60,7 @@ impl SegmentSource for Disk {
 pub struct Rig {
     pub journal: Journal,
     pub disk: Disk,
-    pub writes: Vec<(WriteId, SegmentId, u64, Page)>,
+    pub writes: Vec<(WriteId, SegmentId, u64, Buffer)>,
     pub index: u64,
     pub term: Term,
     pub entries: Vec<Appended>,
@@ -82,8 +82,8 @@ impl Rig {
     pub fn carry(&mut self) {
         while let Some(output) = self.journal.poll_output() {
             match output {
-                JournalOutput::Write { write, segment, at, page } => {
-                    self.writes.push((write, segment, at, page));
+                JournalOutput::Write { write, segment, at, buffer } => {
+                    self.writes.push((write, segment, at, buffer));
                 }
                 JournalOutput::CreateSegment { segment, header }
                 | JournalOutput::GrowSegment { segment, header, .. } => {
@@ -128,8 +128,8 @@ impl Rig {
 
     /// Completes the write at `at` in the queue.
     pub fn complete(&mut self, at: usize) {
-        let (write, segment, offset, page) = self.writes.remove(at);
-        self.disk.write(segment, offset, page.bytes());
+        let (write, segment, offset, buffer) = self.writes.remove(at);
+        self.disk.write(segment, offset, buffer.bytes());
         match write.purpose {
             WriteFor::Append => drop(self.journal.on_written(write)),
             WriteFor::Repair => self.journal.on_repaired(write),
@@ -154,8 +154,8 @@ impl Rig {
     }
 
     /// The bytes that the disk has in one segment, from the start of a block on.
-    pub fn read(&mut self, from: Position, bytes: u64) -> Page {
+    pub fn read(&mut self, from: Position, bytes: u64) -> Buffer {
         let (segment, at) = self.journal.locate(from);
-        Page::build(bytes as usize, |into| self.disk.read(GROUP, segment, at, into).unwrap())
+        Buffer::build(bytes as usize, |into| self.disk.read(GROUP, segment, at, into).unwrap())
     }
 }

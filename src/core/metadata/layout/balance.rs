@@ -85,10 +85,10 @@ impl Layout {
         is_formed_so: bool,
         loads: impl FnOnce() -> Loads,
     ) -> Option<Layout> {
-        let is_news =
+        let is_new =
             |id| seen(id).is_some_and(|facts| facts != (self.nodes[&id].shards, self.rack_of(id)));
         let is_first = !self.knows_shards();
-        if !self.staying().any(is_news) || is_first && !self.staying().all(is_news) {
+        if !self.staying().any(is_new) || is_first && !self.staying().all(is_new) {
             return None;
         }
         let mut next = self.next();

@@ -18,7 +18,7 @@ pub(crate) fn check(command: &Command, level: FeatureLevel) -> Result<(), Catalo
         Command::AlterGroupConfig { .. }
         | Command::ChangeShareGroup { .. }
         | Command::AddPartitionIn { .. } => LEVEL_3,
-        Command::ChangeReceipts(_) => LEVEL_4,
+        Command::ChangeFingerprints(_) => LEVEL_4,
         Command::Move(_) | Command::Assigned { .. } => LEVEL_5,
         Command::CreateLetterTopic(_) => FeatureLevel::SAFE_DEFAULTS,
         Command::Trash(_) => FeatureLevel::TRASH,

@@ -15,7 +15,7 @@ const HEIR: u64 = 8;
 
 #[derive(Default)]
 struct Memory {
-    claims: Vec<(ClaimName, Holdings)>,
+    claims: Vec<(ClaimName, LiveObjects)>,
     objects: Objects,
     now_ms: i64,
     damaged: Vec<ClaimName>,
@@ -48,7 +48,7 @@ impl Claims for Memory {
     }
 
     fn note_split(&mut self, owner: u64) -> Result<(), Halt> {
-        self.write(owner, ClaimKind::Split, Holdings::default());
+        self.write(owner, ClaimKind::Split, LiveObjects::default());
         Ok(())
     }
 
@@ -88,10 +88,10 @@ fn entry(index: u64, writer: u64) -> Chain {
 }
 
 /// The claim of a running cluster that holds the first `count` packs of `OWNER`.
-fn with_packs(count: u32) -> Holdings {
+fn with_packs(count: u32) -> LiveObjects {
     let span = count.checked_sub(1).map(|last| Span { owner: OWNER, token: 1, first: 0, last });
     let spans = Vec::from_iter(span.map(|span| (CATALOG_GROUP, span)));
-    Holdings { spans, next: Some([(CATALOG_GROUP, count)].into()), ..Holdings::default() }
+    LiveObjects { spans, next: Some([(CATALOG_GROUP, count)].into()), ..LiveObjects::default() }
 }
 
 fn part(entry: u64) -> String {
@@ -100,7 +100,7 @@ fn part(entry: u64) -> String {
 
 impl Memory {
     /// Writes a claim and its objects, an hour after the last one.
-    fn write(&mut self, owner: u64, kind: ClaimKind, held: Holdings) -> ClaimName {
+    fn write(&mut self, owner: u64, kind: ClaimKind, held: LiveObjects) -> ClaimName {
         self.now_ms += ALIVE_MS;
         self.objects
             .extend(held.packs().map(|name| (name.to_string(), 100)).chain(held.parts.clone()));
@@ -112,7 +112,7 @@ impl Memory {
     fn back_up(&mut self, index: u64, packs: u32) -> ClaimName {
         let parts = [(part(index), 1)].into();
         let last_entries = [(CATALOG_GROUP, entry(index, OWNER))].into();
-        let held = Holdings { next: None, parts, last_entries, ..with_packs(packs) };
+        let held = LiveObjects { next: None, parts, last_entries, ..with_packs(packs) };
         let name = self.write(OWNER, ClaimKind::Automatic, held);
         let journal = (1..index).map(|index| entry(index, OWNER)).collect();
         self.journals.insert(name.text.clone(), journal);
@@ -126,7 +126,7 @@ impl Memory {
         let name = self.write(
             HEIR,
             ClaimKind::Automatic,
-            Holdings { last_entries, ..Holdings::default() },
+            LiveObjects { last_entries, ..LiveObjects::default() },
         );
         let writer = |index| if own.contains(&index) { HEIR } else { OWNER };
         let journal = (first..own.end).map(|index| entry(index, writer(index))).collect();
@@ -257,7 +257,7 @@ fn an_adoption_deletes_no_more_than_it_says() {
         let expected = Adoption { backups: 1, objects, bytes, objection: lacks(10, false) };
         assert_eq!(examine(bucket, &before, OWNER, HEIR), Ok(expected));
         assert!(examine(bucket, &before, HEIR, OWNER).is_err(), "it may still run");
-        bucket.write(HEIR, ClaimKind::Adoption, Holdings::default());
+        bucket.write(HEIR, ClaimKind::Adoption, LiveObjects::default());
         let own = bucket.write(HEIR, ClaimKind::Automatic, with_packs(packs));
         assert_eq!(backups::choose(bucket, "").unwrap().name, own);
         bucket.round(HEIR, packs);

@@ -14,7 +14,7 @@ pub struct AgeNotes {
     /// The time of day at which the other fields were true. `None` if the node has never run.
     pub as_of: Option<Wallclock>,
     /// The jumps of the wall clock, the oldest first.
-    pub jumps: Vec<Jump>,
+    pub jumps: Vec<ClockJump>,
     /// The restored partitions that retention skips. The value is kept after its time has run out,
     /// so that another node's copy of it can't start that time again.
     pub spared: Option<Spared>,
@@ -26,7 +26,7 @@ pub struct AgeNotes {
 /// A clock jump: the wall clock has changed by more or less than the monotonic clock. A long
 /// downtime counts as a jump, since a node can't tell it from a clock that is wrong at the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Jump {
+pub struct ClockJump {
     /// How far the clock went forward. It is negative if the clock went back.
     pub by_ms: i64,
     /// How long the node has run since the jump.

@@ -51,10 +51,10 @@ pub enum BucketEvent {
     /// of group 0 records the id as the cluster's owner id.
     NewOwner(u64),
     /// The garbage collector waits for a confirmation that the shard's settings are current.
-    WantsEvidence,
-    /// An encoded request (`Visit`) from the node's automatic backup, which needs no connection and
-    /// no login.
-    Visit(Vec<u8>),
+    WantsBarrierProof,
+    /// An encoded request (`AdminCall`) from the node's automatic backup, which needs no connection
+    /// and no login.
+    AdminCall(Vec<u8>),
 }
 
 /// Why a request has failed.

@@ -69,8 +69,8 @@ pub struct ShardConfig {
     /// How many record keys fit into the key map of one round of compaction.
     pub compaction_keys: usize,
     /// How many items, such as partitions, one time slice of maintenance handles. This is
-    /// `STEP_ITEMS`, except in tests.
-    pub step_items: usize,
+    /// `SLICE_ITEMS`, except in tests.
+    pub slice_items: usize,
     /// The state of the node's bucket. Unlike the other fields, it changes while the shard runs.
     pub bucket: BucketState,
     /// How many journal bytes are read per second to look for damage. 0 turns that off.
@@ -161,7 +161,7 @@ pub(crate) mod tests {
             memory: MemorySizes::DEFAULT,
             journal_bytes: u64::MAX,
             compaction_keys: 1000,
-            step_items: hutong_protocol::limits::STEP_ITEMS,
+            slice_items: hutong_protocol::limits::SLICE_ITEMS,
             bucket: Default::default(),
             scrub_bytes_per_second: 0,
             disk_bytes: u64::MAX,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::dense::Report;
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::journal::source::GroupFiles;
 use crate::shard::boundary::bucket::BucketEvent;
 use crate::shard::boundary::cache::CacheLimit;
@@ -52,9 +52,9 @@ pub enum Input {
     /// `Output::WriteJournal` is done. The buffer is on disk, or the write has failed.
     JournalWritten { group: RaftGroupId, write: WriteId, result: Result<(), IoFailure> },
     /// `Output::ReadJournal` is done.
-    JournalRead { group: RaftGroupId, read: ReadId, result: Result<Page, IoFailure> },
+    JournalRead { group: RaftGroupId, read: ReadId, result: Result<Buffer, IoFailure> },
     /// `Output::ReadDense` is done.
-    DenseRead { read: u64, result: Result<Page, IoFailure> },
+    DenseRead { read: u64, result: Result<Buffer, IoFailure> },
     /// `Output::RunJob` is done.
     JobDone(Box<Report>),
     /// `Output::Bucket` is done, or the bucket's state has changed.

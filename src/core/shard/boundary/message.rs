@@ -11,7 +11,7 @@ use kafka_protocol::messages::describe_quorum_response::PartitionData;
 
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::endpoints::Endpoints;
-use crate::shard::boundary::news::{CatalogMark, InSync, MembersTold, Overview, ShardReport};
+use crate::shard::boundary::gossip::{CatalogMark, InSync, MembersTold, Overview, ShardReport};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Now;

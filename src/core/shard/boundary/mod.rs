@@ -8,7 +8,7 @@
 //! - `config`: the settings that a shard gets when it is created
 //! - `access`: the settings about security, and the result of a TLS handshake
 //! - `ages`: what a node stores across restarts to measure the age of records
-//! - `news`: the gossip between nodes about their catalogs, links and replicas
+//! - `gossip`: the gossip between nodes about their catalogs, links and replicas
 //! - `request_ids`: identify the client, node or shard that waits for an answer
 //! - `endpoints`: where clients reach a node, by listener
 //! - `ends`: where partitions begin and end, for other nodes and the metrics
@@ -26,10 +26,10 @@ pub mod disk_user;
 pub mod endpoints;
 pub mod ends;
 pub mod files;
+pub mod gossip;
 pub mod input;
 pub mod log_limiter;
 pub mod message;
-pub mod news;
 pub mod output;
 pub mod request_ids;
 pub mod schemas;

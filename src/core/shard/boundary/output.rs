@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::dense::{Job, Lane};
-use crate::journal::page::Page;
+use crate::dense::{Job, JobSlot};
+use crate::journal::buffer::Buffer;
 use crate::shard::boundary::ages::AgeNotes;
 use crate::shard::boundary::bucket::BucketRequest;
 use crate::shard::boundary::config::NodeAddress;
@@ -52,7 +52,7 @@ pub enum Output {
     /// up to `JOURNAL_WRITES_IN_FLIGHT_MAX` such writes in flight, which never overlap. In
     /// addition, damaged entries are rewritten in place (`WriteFor::Repair`), up to
     /// `REPAIRS_IN_FLIGHT_MAX` at the same time.
-    WriteJournal { group: RaftGroupId, write: WriteId, segment: SegmentId, at: u64, page: Page },
+    WriteJournal { group: RaftGroupId, write: WriteId, segment: SegmentId, at: u64, buffer: Buffer },
     /// Read `bytes` bytes at byte `at` of the segment's file. Both numbers are aligned, and the
     /// bytes lie within the file. The read may wait seconds for its `user`'s share of the disk.
     ReadJournal {
@@ -77,10 +77,10 @@ pub enum Output {
     /// Check batches against their schemas, or answer the schema registry.
     Schemas(Box<SchemaOutput>),
     /// Make a job urgent, unless it is over. This must not overtake its `RunJob`.
-    HurryJob { group: RaftGroupId, lane: Lane },
+    HurryJob { group: RaftGroupId, job_slot: JobSlot },
     /// Write the buffer at byte `at` of the group's vote file, and flush it to disk. There is one
     /// such write at a time.
-    WriteVote { group: RaftGroupId, at: u64, page: Page },
+    WriteVote { group: RaftGroupId, at: u64, buffer: Buffer },
     /// Create the segment's file in its full size, with `header` at its start and zeros after that.
     /// It must be on disk and have its name. A group creates one segment at a time.
     CreateSegment { group: RaftGroupId, segment: SegmentId, header: Bytes },
@@ -137,7 +137,7 @@ pub enum ResponseSlice {
     /// Bytes that were made for this response.
     Bytes(Bytes),
     /// The bytes from `start` to `end` of a journal buffer. They are sent without a copy.
-    Page { page: Page, start: usize, end: usize },
+    Buffer { buffer: Buffer, start: usize, end: usize },
 }
 
 /// How important a log line is.
@@ -154,7 +154,7 @@ impl ResponseSlice {
     pub fn len(&self) -> usize {
         match self {
             ResponseSlice::Bytes(bytes) => bytes.len(),
-            ResponseSlice::Page { start, end, .. } => end - start,
+            ResponseSlice::Buffer { start, end, .. } => end - start,
         }
     }
 

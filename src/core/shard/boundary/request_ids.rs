@@ -15,12 +15,12 @@ pub struct RequestId {
 /// The context of a client's request: all that is needed to answer it. Handlers pass it on, and
 /// keep it while the request waits.
 #[derive(Clone, Copy, Debug)]
-pub struct Ticket {
+pub struct RequestContext {
     pub id: RequestId,
     pub header: RequestHeader,
 }
 
-impl Ticket {
+impl RequestContext {
     /// The connection on which the request came.
     #[inline]
     pub fn connection(&self) -> ConnectionId {

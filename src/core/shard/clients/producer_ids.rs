@@ -16,7 +16,7 @@ use kafka_protocol::messages::{InitProducerIdResponse, ProducerId};
 use crate::metadata::command::OWN_PRODUCER_IDS;
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
@@ -37,7 +37,7 @@ pub(crate) struct ProducerIds {
     next: i64,
     left: u32,
     /// The waiting requests with their deadlines, oldest first.
-    waiting: VecDeque<(Time, Ticket)>,
+    waiting: VecDeque<(Time, RequestContext)>,
     asked: bool,
     /// Whether a transaction coordinator needed a producer id when this shard had none left.
     wanted: bool,
@@ -80,18 +80,18 @@ impl ProducerIds {
     pub(crate) fn on_request(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_context: RequestContext,
         rights: Rights<'_>,
         connections: &mut Connections,
     ) {
         let allowed = if rights.writes_any_topic() { Ok(()) } else { rights.cluster() };
         if let Err(code) = allowed {
-            return connections.respond(ticket, &refusal(code));
+            return connections.respond(request_context, &refusal(code));
         }
         // A producer that sends its id wants a new epoch for it (KIP-360). A new id with epoch 0 is
         // just as good, and nobody has to remember which producer had which id.
-        connections.hold(ticket.id);
-        self.waiting.push_back((now + BLOCK_WAIT_MAX, ticket));
+        connections.hold(request_context.id);
+        self.waiting.push_back((now + BLOCK_WAIT_MAX, request_context));
     }
 
     /// Gives ids to the waiting producers, and requests more when they run out.
@@ -104,13 +104,13 @@ impl ProducerIds {
         outputs: &mut VecDeque<Output>,
     ) {
         while self.has_one()
-            && let Some((_, ticket)) = self.waiting.pop_front()
+            && let Some((_, request_context)) = self.waiting.pop_front()
             && let Some(id) = self.take()
         {
             let response = InitProducerIdResponse::default()
                 .with_producer_id(ProducerId(id))
                 .with_producer_epoch(0);
-            connections.respond(ticket, &response);
+            connections.respond(request_context, &response);
         }
         if (self.wanted || !self.waiting.is_empty()) && !self.asked {
             self.asked = true;
@@ -147,18 +147,18 @@ impl ProducerIds {
     }
 
     fn refuse_all(&mut self, code: ErrorCode, connections: &mut Connections) {
-        for (_, ticket) in self.waiting.drain(..) {
-            connections.respond(ticket, &refusal(code));
+        for (_, request_context) in self.waiting.drain(..) {
+            connections.respond(request_context, &refusal(code));
         }
     }
 
     /// Tells the requests that have waited too long to try again.
     pub fn expire(&mut self, now: Time, connections: &mut Connections) {
         while self.next_deadline().is_some_and(|until| until <= now)
-            && let Some((_, ticket)) = self.waiting.pop_front()
+            && let Some((_, request_context)) = self.waiting.pop_front()
         {
             let code = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
-            connections.respond(ticket, &refusal(code));
+            connections.respond(request_context, &refusal(code));
         }
     }
 

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use crate::replicated::Caller;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 
 /// A request that waits for the leaders of one or more groups.
 #[derive(Debug)]
 pub(crate) struct Waiting<Reply> {
-    pub ticket: Ticket,
+    pub request_context: RequestContext,
     /// The response that is sent once all answers have come.
     pub reply: Reply,
     /// The Raft groups that the request waits for. A group is listed once for each missing answer.

@@ -14,8 +14,8 @@ use rustc_hash::FxHashMap;
 
 use crate::metadata::{Applied, Catalog, CatalogError, Command, Layout, Purged};
 use crate::replicated::Caller;
+use crate::shard::boundary::gossip::CatalogMark;
 use crate::shard::boundary::message::ShardMessage;
-use crate::shard::boundary::news::CatalogMark;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::{CommandId, ReplyTo};
 use crate::shard::cluster::Cluster;
@@ -59,7 +59,7 @@ pub enum CommandWaiter {
     /// The shard's next block of producer ids.
     ProducerIds,
     /// An admin client that asked for a change of the layout or of the feature level.
-    Visitor(ReplyTo),
+    AdminClient(ReplyTo),
     /// The user of `--bootstrap-user`, which was proposed at this time.
     FirstUser { at: Time },
     /// The settings that the node was started with, which were proposed at this time.

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::shard::boundary::news::{CatalogMark, Staleness};
+use crate::shard::boundary::gossip::{CatalogMark, Staleness};
 use hutong_protocol::model::time::Time;
 
 /// How long a node may lack a change of the catalog of which it has heard, before it stops serving

@@ -1,5 +1,6 @@
 //! On shard 0: a quorum read of group 0. It confirms that this node's catalog has every change that
-//! was committed before some moment. The read barrier for deletions needs that (`log/evidence`).
+//! was committed before some moment. The read barrier for deletions needs that
+//! (`log/read_barrier`).
 //!
 //! A *round* asks the voters of group 0 where their journals end. Each committed entry is in the
 //! journal of at least one node of every majority. So the catalog is confirmed once this node has

@@ -8,13 +8,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::shard::boundary::news::{Overview, Staleness};
-use crate::shard::peers::news_wire::News;
+use crate::shard::boundary::gossip::{Overview, Staleness};
+use crate::shard::peers::gossip_wire::Gossip;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::Time;
 
 /// How long a node's gossip about its links stays valid.
-const NEWS_LIFE: Duration = Duration::from_secs(3);
+const GOSSIP_LIFETIME: Duration = Duration::from_secs(3);
 /// Each node that forwards gossip adds this much to its age, so that no gossip circulates forever.
 const HOP: Duration = Duration::from_millis(100);
 /// A link counts as failed once it is missing for this long. A node that has just started is dialed
@@ -24,25 +24,26 @@ const MISSING_MAX: Duration = Duration::from_secs(2);
 /// The latest gossip of all nodes, this one included.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
-    news: BTreeMap<NodeId, Held>,
+    gossip: BTreeMap<NodeId, Held>,
     /// Since when the link between two running nodes is missing. Each pair is here both ways.
     missing: BTreeMap<(NodeId, NodeId), Time>,
 }
 
 #[derive(Debug)]
 struct Held {
-    news: News,
+    gossip: Gossip,
     expires: Time,
 }
 
 impl Links {
     /// Stores the gossip of a node, unless newer gossip of that node is known. Returns whether it
     /// was stored.
-    pub fn hear(&mut self, news: &News, now: Time) -> bool {
-        let expires = now + NEWS_LIFE.saturating_sub(Duration::from_millis(news.age_ms.into()));
-        let is_latest = self.news.get(&news.node).is_none_or(|held| held.expires <= expires);
+    pub fn hear(&mut self, gossip: &Gossip, now: Time) -> bool {
+        let expires =
+            now + GOSSIP_LIFETIME.saturating_sub(Duration::from_millis(gossip.age_ms.into()));
+        let is_latest = self.gossip.get(&gossip.node).is_none_or(|held| held.expires <= expires);
         if is_latest {
-            self.news.insert(news.node, Held { news: news.clone(), expires });
+            self.gossip.insert(gossip.node, Held { gossip: gossip.clone(), expires });
         }
         is_latest
     }
@@ -50,12 +51,12 @@ impl Links {
     /// Forgets the gossip of nodes that have left the cluster, so that no link to them counts as
     /// missing.
     pub fn keep_only(&mut self, members: &[NodeId]) {
-        self.news.retain(|node, _| members.contains(node));
+        self.gossip.retain(|node, _| members.contains(node));
     }
 
     /// The latest gossip of a node, unless it has expired.
-    pub fn news_of(&self, node: NodeId) -> Option<&News> {
-        self.news.get(&node).map(|held| &held.news)
+    pub fn gossip_of(&self, node: NodeId) -> Option<&Gossip> {
+        self.gossip.get(&node).map(|held| &held.gossip)
     }
 
     /// Called when the connection to a node was closed. Drops the gossip that came directly from
@@ -64,42 +65,43 @@ impl Links {
     pub fn on_down(&mut self, own: NodeId, node: NodeId, now: Time) {
         let has_failed =
             self.missing.get(&(own, node)).is_some_and(|since| now.since(*since) >= MISSING_MAX);
-        if !has_failed && self.news.get(&node).is_some_and(|held| held.news.age_ms == 0) {
-            self.news.remove(&node);
+        if !has_failed && self.gossip.get(&node).is_some_and(|held| held.gossip.age_ms == 0) {
+            self.gossip.remove(&node);
         }
     }
 
     /// The gossip of third nodes that this node (`own`) must forward to the node `to`, because they
     /// have no direct link to it.
-    pub fn to_pass_on(&self, own: NodeId, to: NodeId, now: Time) -> impl Iterator<Item = News> {
+    pub fn to_pass_on(&self, own: NodeId, to: NodeId, now: Time) -> impl Iterator<Item = Gossip> {
         let lacks = move |node| node != own && node != to && !self.are_linked(node, to);
-        self.news.values().filter(move |held| lacks(held.news.node)).map(move |held| {
-            let age = NEWS_LIFE + HOP - held.expires.since(now);
-            News { age_ms: age.as_millis() as u32, ..held.news.clone() }
+        self.gossip.values().filter(move |held| lacks(held.gossip.node)).map(move |held| {
+            let age = GOSSIP_LIFETIME + HOP - held.expires.since(now);
+            Gossip { age_ms: age.as_millis() as u32, ..held.gossip.clone() }
         })
     }
 
     fn are_linked(&self, one: NodeId, other: NodeId) -> bool {
-        let hears =
-            |node, from| self.news.get(&node).is_some_and(|held| held.news.hears.contains(&from));
+        let hears = |node, from| {
+            self.gossip.get(&node).is_some_and(|held| held.gossip.hears.contains(&from))
+        };
         hears(one, other) && hears(other, one)
     }
 
     /// Forgets expired gossip, and sums up for this node (`own`) which nodes run, which are out of
     /// date, and which don't reach each other.
     pub fn overview(&mut self, own: NodeId, staleness: Staleness, now: Time) -> Overview {
-        self.news.retain(|_, held| now < held.expires);
+        self.gossip.retain(|_, held| now < held.expires);
         let before = std::mem::take(&mut self.missing);
         let mut overview = Overview { own: staleness, ..Overview::default() };
-        for (&node, held) in &self.news {
+        for (&node, held) in &self.gossip {
             if node != own {
                 overview.running.insert(node);
-                overview.spaces.extend(held.news.space.map(|space| (node, space)));
+                overview.spaces.extend(held.gossip.space.map(|space| (node, space)));
             }
-            if held.news.is_out_of_date {
+            if held.gossip.is_out_of_date {
                 overview.out_of_date.insert(node);
             }
-            for &other in self.news.keys() {
+            for &other in self.gossip.keys() {
                 if other == node || self.are_linked(node, other) {
                     continue;
                 }

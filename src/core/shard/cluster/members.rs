@@ -10,7 +10,7 @@
 
 use crate::metadata::layout::Layout;
 use crate::replica::Members;
-use crate::shard::boundary::news::MembersTold;
+use crate::shard::boundary::gossip::MembersTold;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::Log;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};

@@ -20,8 +20,8 @@ use crate::metadata::Terms;
 use crate::metadata::layout::{Layout, LayoutNode};
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::endpoints::SHARD_IN_HOST;
+use crate::shard::boundary::gossip::{InSync, MembersTold, Overview};
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
-use crate::shard::boundary::news::{InSync, MembersTold, Overview};
 use crate::shard::boundary::output::Output;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
@@ -241,7 +241,7 @@ impl Cluster {
     pub(crate) fn learn_node(&mut self, id: NodeId, node: Node) -> bool {
         self.racks.insert(id, node.rack.clone());
         self.racks.retain(|_, rack| !rack.is_empty());
-        let is_news = self.nodes.insert(id, node.clone()) != Some(node);
+        let is_new = self.nodes.insert(id, node.clone()) != Some(node);
         self.shard_hosts.clear();
         for node in self.nodes.values() {
             for at in node.endpoints.all().iter().filter(|at| at.host.contains(SHARD_IN_HOST)) {
@@ -251,7 +251,7 @@ impl Cluster {
             }
         }
         self.count_reached();
-        is_news
+        is_new
     }
 
     /// Notes that no shard of this node is connected to another node any more. Returns that node's

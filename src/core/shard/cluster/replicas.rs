@@ -6,7 +6,7 @@
 //! of all nodes.
 
 use crate::metadata::{Assignment, Catalog, PartitionPlacement};
-use crate::shard::boundary::news::InSync;
+use crate::shard::boundary::gossip::InSync;
 use crate::shard::cluster::Cluster;
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, broker_id};
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::metadata::Catalog;
 use crate::metadata::layout::loads::{GroupLoad, Loads, PartitionLoad};
-use crate::shard::boundary::news::{GroupReport, ShardReport};
+use crate::shard::boundary::gossip::{GroupReport, ShardReport};
 use hutong_protocol::model::ids::{RaftGroupId, ShardId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use crate::metadata::Trashed;
 use crate::metadata::retention_rules::RetentionRules;
-use crate::shard::boundary::ages::{AgeNotes, Jump, Spared};
+use crate::shard::boundary::ages::{AgeNotes, ClockJump, Spared};
 use crate::shard::log::retention::Stored;
 use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
 use hutong_protocol::model::ids::FirstKey;
@@ -99,7 +99,7 @@ impl AgeClock {
         if jump_ms == 0 {
             return None;
         }
-        jumps.push(Jump { by_ms: jump_ms, age_ms: 0 });
+        jumps.push(ClockJump { by_ms: jump_ms, age_ms: 0 });
         if jumps.len() > JUMPS_MAX {
             join_closest(jumps);
         }
@@ -213,7 +213,7 @@ impl AgeClock {
 /// earlier. It picks the pair whose merge leaves the smallest ratio between the ages of adjacent
 /// jumps. If only the pair's own ages counted, the oldest jump would be merged again and again, and
 /// would never grow old.
-fn join_closest(jumps: &mut Vec<Jump>) {
+fn join_closest(jumps: &mut Vec<ClockJump>) {
     let ratio = |at: &usize| {
         let (older, younger) = (jumps[*at - 1].age_ms, jumps[*at + 1].age_ms);
         1000 * i128::from(older.max(1)) / i128::from(younger.max(1))

@@ -12,7 +12,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use crate::partition::Partition;
 use crate::replicated::Store;
 use crate::shard::log::partitions::Partitions;
-use hutong_protocol::limits::{CLOCKS_APART_MS_MAX, STEP_ITEMS};
+use hutong_protocol::limits::{CLOCKS_APART_MS_MAX, SLICE_ITEMS};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_all, read_list};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
@@ -31,7 +31,7 @@ pub(crate) const RECORD_BYTES: usize = 20;
 const MARKS_MAX: usize = 32;
 
 /// How many partitions one call of `tidy` goes through, so that it doesn't hold up the shard.
-const TIDIED_MAX: usize = 4 * STEP_ITEMS;
+const TIDIED_MAX: usize = 4 * SLICE_ITEMS;
 
 /// An arrival mark: the late records from offset `from` up to the next mark have all arrived by the
 /// time `by`.

@@ -71,7 +71,7 @@ pub struct DiskSpace {
     /// Since when the journal has hardly been written.
     pub(crate) quiet: Option<Quiet>,
     /// Whether the journal is idle, and releases the disk space that it has allocated ahead.
-    pub is_resting: bool,
+    pub is_idle: bool,
 }
 
 /// The start of a period in which hardly anything was written to a journal.
@@ -127,8 +127,8 @@ impl Log {
     /// Like `live_bytes`, but cheap enough for frequent reports. If the group has too many
     /// partitions for one turn, it uses the result of the last planning pass.
     pub(crate) fn recent_live_bytes(&self) -> u64 {
-        match self.partitions.reviewed_oldest {
-            Some(reviewed) => self.live_bytes_from(reviewed.max(self.journal.start())),
+        match self.partitions.planned_oldest {
+            Some(planned) => self.live_bytes_from(planned.max(self.journal.start())),
             None => self.live_bytes(),
         }
     }
@@ -228,7 +228,7 @@ impl Log {
                 // closed, settled or shrunk.
                 let is_ample =
                     self.journal.sizes() == JournalSizes::ample(self.journal.segment_bytes());
-                if !is_ample || self.space.is_resting {
+                if !is_ample || self.space.is_idle {
                     self.settled.plan_now();
                 }
                 Ok(())

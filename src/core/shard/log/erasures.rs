@@ -12,7 +12,7 @@ mod commands;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::dense::remains::Erasure;
+use crate::dense::dead_extents::Erasure;
 use crate::journal::Journal;
 use crate::metadata::{Catalog, Topic};
 use crate::moves;
@@ -45,7 +45,7 @@ pub(crate) struct Erasures {
     letter_topics: BTreeSet<TopicId>,
     /// Whether segment files must not be reused, because a topic may have a deadline for erasing
     /// old values.
-    pub forbids_spares: bool,
+    pub forbids_recycling: bool,
     pub trust: Trust,
     /// Whether the journal was just discarded for a snapshot. It is then unknown which values its
     /// segment files hold, so they must not be recycled.
@@ -76,7 +76,7 @@ impl Erasures {
 
     /// Forbids recycling segments until the catalog is current, and has been read again.
     pub fn doubt(&mut self) {
-        (self.trust, self.forbids_spares, self.seen_version) = (Trust::InDoubt, true, u64::MAX);
+        (self.trust, self.forbids_recycling, self.seen_version) = (Trust::InDoubt, true, u64::MAX);
     }
 
     /// Forces a new read of the catalog if the list in `left` is out of date.
@@ -99,7 +99,7 @@ impl Erasures {
         self.seen_trust = self.trust;
         self.read_topics(catalog, group);
         let is_on = self.trust == Trust::InDoubt || self.has_deadline();
-        (std::mem::replace(&mut self.forbids_spares, is_on) != is_on).then_some(is_on)
+        (std::mem::replace(&mut self.forbids_recycling, is_on) != is_on).then_some(is_on)
     }
 
     fn read_topics(&mut self, catalog: &Catalog, group: RaftGroupId) {

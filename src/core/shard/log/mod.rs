@@ -25,8 +25,9 @@
 //! - `pending_responses`: produce requests that wait until their acknowledgement level is reached
 //! - `checkpoint/`: the checkpoint file, and when the next one is due
 //! - `votes`, `vote_queue`: when the vote file is written, and the writes that wait
-//! - `marker`: the in-progress file, which replaces the checkpoint while a snapshot is installed
-//! - `evidence`: the read barrier, which every deletion that a setting causes must pass
+//! - `in_progress`: the in-progress file, which replaces the checkpoint while a snapshot is
+//!   installed
+//! - `read_barrier`: the read barrier, which every deletion that a setting causes must pass
 //! - `retention`: deletes old records, and forgets silent producers
 //! - `unfinished`: the limits that queues put on retention
 //! - `arrival_times`: the arrival times of records whose timestamps were already old when they
@@ -76,13 +77,13 @@ pub mod clocks;
 pub mod disk_space;
 pub mod entry;
 pub mod erasures;
-pub mod evidence;
-pub mod marker;
+pub mod in_progress;
 pub mod moves;
 pub mod outcome;
 pub mod packed;
 pub mod partitions;
 pub mod pending_responses;
+pub mod read_barrier;
 pub mod refused_batches;
 pub mod replay;
 pub mod request_queue;
@@ -481,8 +482,8 @@ impl Log {
         let group = self.id;
         while let Some(output) = self.journal.poll_output() {
             let output = match output {
-                JournalOutput::Write { write, segment, at, page } => {
-                    Output::WriteJournal { group, write, segment, at, page }
+                JournalOutput::Write { write, segment, at, buffer } => {
+                    Output::WriteJournal { group, write, segment, at, buffer }
                 }
                 JournalOutput::CreateSegment { segment, header } => {
                     Output::CreateSegment { group, segment, header }
@@ -494,7 +495,7 @@ impl Log {
                     Output::ShrinkSegment { group, segment, bytes }
                 }
                 JournalOutput::RemoveSegment { segment } => {
-                    self.doubt_spares(outputs);
+                    self.doubt_recycling(outputs);
                     Output::RemoveSegment { group, segment }
                 }
             };

@@ -5,7 +5,7 @@
 use crate::dense::Cleaned;
 use crate::journal::format::RUN_BYTES;
 use crate::metadata::{Catalog, PartitionPlacement};
-use crate::moves::{Arrival, Epochs, Excerpt, Image, Record, Seal};
+use crate::moves::{Arrival, CopiedRange, Epochs, Fence, Record, StateSnapshot};
 use crate::partition::Partition;
 use crate::partition::producers::Producers;
 use crate::queues;
@@ -22,14 +22,18 @@ use hutong_protocol::model::position::{Offset, Term};
 impl ControlItem {
     /// A control item with records about moves, and optionally a copied range of batches that goes
     /// into the same entry.
-    pub(crate) fn about_moves(all: &[Record], excerpt: Option<(PartitionKey, Excerpt)>) -> Self {
+    pub(crate) fn about_moves(
+        all: &[Record],
+        copied_range: Option<(PartitionKey, CopiedRange)>,
+    ) -> Self {
         let mut records = Vec::new();
         all.iter().for_each(|record| record.encode(&mut records));
-        let partition_bytes =
-            excerpt.as_ref().map_or(0, |(_, excerpt)| RUN_BYTES + excerpt.batches.len());
+        let partition_bytes = copied_range
+            .as_ref()
+            .map_or(0, |(_, copied_range)| RUN_BYTES + copied_range.batches.len());
         let batch = Batch { number: 0, records, partition_bytes };
-        let excerpt = excerpt.map(Box::new);
-        ControlItem::State(Decided { excerpt, ..Decided::new(StateKind::Moves, batch) })
+        let copied_range = copied_range.map(Box::new);
+        ControlItem::State(Decided { copied_range, ..Decided::new(StateKind::Moves, batch) })
     }
 }
 
@@ -39,8 +43,8 @@ impl Log {
     #[inline]
     pub(crate) fn has_closed(&self, catalog_version: u64) -> bool {
         let moves = &self.stores.moves;
-        self.leaders.sealing.is_some()
-            || !moves.seals().is_empty()
+        self.leaders.fencing.is_some()
+            || !moves.fences().is_empty()
             || moves.is_ahead_of(catalog_version)
     }
 
@@ -49,8 +53,8 @@ impl Log {
     #[inline]
     pub(crate) fn is_closed(&self, key: PartitionKey, catalog_version: u64) -> bool {
         self.has_closed(catalog_version)
-            && (self.leaders.sealing == Some(key)
-                || self.stores.moves.seals().contains_key(&key)
+            && (self.leaders.fencing == Some(key)
+                || self.stores.moves.fences().contains_key(&key)
                 || self.stores.moves.is_ahead_of(catalog_version))
     }
 
@@ -109,31 +113,31 @@ impl Log {
     pub(crate) fn record_moves(
         &mut self,
         all: &[Record],
-        excerpt: Option<(PartitionKey, Excerpt)>,
+        copied_range: Option<(PartitionKey, CopiedRange)>,
     ) {
-        self.control.push(ControlItem::about_moves(all, excerpt));
+        self.control.push(ControlItem::about_moves(all, copied_range));
     }
 
     /// Fences a moving partition, which closes it to clients. Its queues' pending state changes and
     /// all pending dead letters for it are queued first, so they precede the fence in the journal.
-    pub(crate) fn seal(&mut self, key: PartitionKey, seal: Seal, has_deadline: bool) {
+    pub(crate) fn fence(&mut self, key: PartitionKey, fence: Fence, has_deadline: bool) {
         self.take_decisions::<queues::Leader>();
-        self.leaders.sealing = Some(key);
+        self.leaders.fencing = Some(key);
         let deadline = has_deadline.then_some(Record::HasDeadline(key));
         self.record_moves(
-            &Vec::from_iter(deadline.into_iter().chain([Record::Sealed(key, seal)])),
+            &Vec::from_iter(deadline.into_iter().chain([Record::Fenced(key, fence)])),
             None,
         );
     }
 
     /// The state snapshot of a moving partition, which its copy needs besides the batches. The
     /// partition's fence must be applied.
-    pub(crate) fn image(
+    pub(crate) fn state_snapshot(
         &self,
         partition: &Partition,
         placement: PartitionPlacement,
         copy: PartitionKey,
-    ) -> Image {
+    ) -> StateSnapshot {
         let (log_start, end) = (partition.log_start(), partition.high_watermark());
         let mut producers = Vec::new();
         partition.encode_producers(end, &mut producers);
@@ -142,7 +146,14 @@ impl Log {
         let starts = self.epochs_of(partition, placement).starts();
         let opened = |(producer_id, _)| self.stores.transactions.opened(producer_id).cloned();
         let open = partition.open_transactions().filter_map(opened).collect();
-        Image { log_start, epochs: Epochs { starts, end }, producers, queues, arrival_times, open }
+        StateSnapshot {
+            log_start,
+            epochs: Epochs { starts, end },
+            producers,
+            queues,
+            arrival_times,
+            open,
+        }
     }
 
     /// The leader epochs of a partition's records.
@@ -251,11 +262,13 @@ impl LeaderEpochs<'_> {
 ///
 /// # Errors
 /// If these or the arrival times can't be decoded.
-pub(crate) fn contents(image: &Image) -> Result<(Producers, queues::Store), DecodeError> {
+pub(crate) fn contents(
+    state_snapshot: &StateSnapshot,
+) -> Result<(Producers, queues::Store), DecodeError> {
     let mut queues = queues::Store::default();
-    queues.load(&image.queues)?;
-    Mark::decode_all(&image.arrival_times).try_for_each(|record| record.map(drop))?;
-    Ok((Producers::decode(&image.producers)?, queues))
+    queues.load(&state_snapshot.queues)?;
+    Mark::decode_all(&state_snapshot.arrival_times).try_for_each(|record| record.map(drop))?;
+    Ok((Producers::decode(&state_snapshot.producers)?, queues))
 }
 
 impl Stores {
@@ -277,14 +290,14 @@ impl Stores {
             {
                 copy.forget_open_before(copy.high_watermark());
             }
-            let Some((key, image)) = self.moves.apply(record)? else { continue };
-            self.queues.replace_all_of(key, &image.queues)?;
-            self.arrival_times.replace_all_of(key, &image.arrival_times)?;
-            let producers = Producers::decode(&image.producers)?;
+            let Some((key, state_snapshot)) = self.moves.apply(record)? else { continue };
+            self.queues.replace_all_of(key, &state_snapshot.queues)?;
+            self.arrival_times.replace_all_of(key, &state_snapshot.arrival_times)?;
+            let producers = Producers::decode(&state_snapshot.producers)?;
             if let Some(partition) = partitions.by_key_mut(key) {
-                partition.trim(image.log_start);
-                partition.forget_open_before(image.log_start);
-                partition.producers.inherit(producers, image.epochs.end);
+                partition.trim(state_snapshot.log_start);
+                partition.forget_open_before(state_snapshot.log_start);
+                partition.producers.inherit(producers, state_snapshot.epochs.end);
             }
         }
         Ok(())

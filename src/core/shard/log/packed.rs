@@ -146,8 +146,8 @@ impl Packed {
     }
 
     pub(super) fn on_checkpoint_taken(&mut self, store: &Store) {
-        let is_news = (store.next, store.ends.len()) != (self.saved.next, self.saved.ends.len());
-        self.saving = is_news.then(|| Saved { next: store.next, ends: store.ends.clone() });
+        let is_new = (store.next, store.ends.len()) != (self.saved.next, self.saved.ends.len());
+        self.saving = is_new.then(|| Saved { next: store.next, ends: store.ends.clone() });
     }
 
     /// Notes that the checkpoint is on disk. Returns whether it lets more records leave the disk,

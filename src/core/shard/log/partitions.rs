@@ -35,7 +35,7 @@ pub struct Partitions {
     pub(crate) has_checked_producers: bool,
     /// The oldest journal position that any partition needed when all partitions were last gone
     /// through. It is only set if they are too many to check in one turn.
-    pub(crate) reviewed_oldest: Option<Position>,
+    pub(crate) planned_oldest: Option<Position>,
     /// The checkpoint that is being encoded in time slices. A partition is added to it before the
     /// partition changes, as in copy-on-write.
     pub(super) draft: Option<Box<PartitionsDraft>>,
@@ -73,9 +73,9 @@ impl Partitions {
     /// comes from the partitions' sparse indexes, so earlier entries may hold some, too.
     pub fn first_wanted(&self) -> Option<Position> {
         let kept = self.iter().filter_map(|partition| {
-            partition.index.landmark_within(partition.log_start()..partition.high_watermark())
+            partition.index.index_entry_within(partition.log_start()..partition.high_watermark())
         });
-        kept.map(|landmark| landmark.entry).min()
+        kept.map(|index_entry| index_entry.entry).min()
     }
 
     /// Adds a partition, unless there already is one with the same key.

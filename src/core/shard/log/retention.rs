@@ -6,7 +6,7 @@
 //! checkpoint covers them.
 //!
 //! Every deletion is judged as of the last moment at which the shard's catalog was confirmed to be
-//! current (`evidence`). While `hutong.retention.hold` is set, only dead letters with a deadline
+//! current (`proof`). While `hutong.retention.hold` is set, only dead letters with a deadline
 //! are deleted.
 //!
 //! A record's age counts from its timestamp or its arrival, whichever is later (`arrival_times`).
@@ -24,8 +24,8 @@ use crate::shard::log::Log;
 use crate::shard::log::arrival_times::ArrivalTimes;
 use crate::shard::log::clocks::Clocks;
 use crate::shard::log::entry::ControlItem;
-use crate::shard::log::evidence::{EVIDENCE_OVERDUE, Evidence};
 use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::read_barrier::{BarrierProof, PROOF_OVERDUE};
 use crate::shard::log::settled::Settled;
 use crate::shard::log::states::Stores;
 use crate::shard::log::unfinished::{Expiries, finished_until, spared_from};
@@ -52,12 +52,12 @@ const FORGOTTEN_FOR_CHECKPOINT: usize = 1000;
 
 /// The timer of a shard's retention checks, and the state of their log lines.
 #[derive(Debug, Default)]
-pub(crate) struct Upkeep {
+pub(crate) struct Maintenance {
     interval: Duration,
     next: Time,
     /// Whether a check of retention is due, and waits until a majority has confirmed the shard's
     /// catalog.
-    pub needs_evidence: bool,
+    pub needs_proof: bool,
     /// Whether a warning was logged that no majority confirms the shard's catalog and clock.
     is_overdue: bool,
     /// Whether this node's clock was far from the other nodes' at the last check of retention.
@@ -91,11 +91,11 @@ struct MovedStart {
     log_start: Offset,
 }
 
-impl Upkeep {
+impl Maintenance {
     /// The timer of a shard that has just started. The first check of retention comes one interval
     /// later.
-    pub fn new(now: Time, interval: Duration) -> Upkeep {
-        Upkeep { interval, next: now + interval, next_report: now, ..Upkeep::default() }
+    pub fn new(now: Time, interval: Duration) -> Maintenance {
+        Maintenance { interval, next: now + interval, next_report: now, ..Maintenance::default() }
     }
 
     /// Whether a check is due. If so, the next one is due an interval later.
@@ -123,7 +123,7 @@ impl Upkeep {
         log: &mut Log,
         slots: Range<usize>,
         catalog: &Catalog,
-        evidence: Evidence<'_>,
+        proof: BarrierProof<'_>,
     ) {
         let is_move =
             |item: &ControlItem| matches!(item, ControlItem::LogStart { request: None, .. });
@@ -131,7 +131,7 @@ impl Upkeep {
             self.is_behind = log.control.iter().any(is_move);
         }
         if !self.is_behind {
-            let moves = moves(log, slots, catalog, evidence, &mut self.removed);
+            let moves = moves(log, slots, catalog, proof, &mut self.removed);
             log.control.extend(moves);
         }
     }
@@ -142,11 +142,11 @@ impl Upkeep {
         log: &mut Log,
         slots: Range<usize>,
         catalog: &Catalog,
-        evidence: Evidence<'_>,
+        proof: BarrierProof<'_>,
         now: Time,
     ) {
         let ms = catalog.broker_config().producer_expiration_ms();
-        let old = Retention { timestamp: evidence.ago(Some(ms)), bytes: None };
+        let old = Retention { timestamp: proof.ago(Some(ms)), bytes: None };
         let is_first = old.timestamp.is_some() && !log.partitions.has_checked_producers;
         let is_last_step = slots.end == log.partitions.slot_count();
         log.partitions.has_checked_producers |= is_first && is_last_step;
@@ -161,7 +161,7 @@ impl Upkeep {
                 partition.note_old_producers(end, now);
             }
             self.forgotten +=
-                partition.expire_producers(Duration::from_millis(ms as u64), evidence.at(), now);
+                partition.expire_producers(Duration::from_millis(ms as u64), proof.at(), now);
         }
         if is_last_step && std::mem::take(&mut self.forgotten) >= FORGOTTEN_FOR_CHECKPOINT {
             log.checkpoint.hurry(log.applied().end);
@@ -170,10 +170,10 @@ impl Upkeep {
 
     /// Forgets the arrival times of a group's deleted records, and corrects those that lie in the
     /// future.
-    pub(crate) fn tidy_arrival_times(log: &mut Log, evidence: Evidence<'_>, now: Now) {
+    pub(crate) fn tidy_arrival_times(log: &mut Log, proof: BarrierProof<'_>, now: Now) {
         // An old barrier proof says nothing about whether the clock is right now.
         let is_near = |agreed: Wallclock| agreed.0.abs_diff(now.wallclock.0) <= CLOCKS_APART_MS_MAX;
-        if evidence.wallclock().is_some_and(is_near) {
+        if proof.wallclock().is_some_and(is_near) {
             log.stores.arrival_times.tidy(&log.partitions, now.wallclock);
         }
     }
@@ -201,8 +201,8 @@ impl Upkeep {
 
     /// Returns a log line when the shard has `waited` too long for a majority to confirm its
     /// catalog and clock, and another when that ends.
-    pub(crate) fn check_evidence(&mut self, waited: Duration) -> Option<Output> {
-        let is_overdue = waited >= EVIDENCE_OVERDUE;
+    pub(crate) fn check_proof(&mut self, waited: Duration) -> Option<Output> {
+        let is_overdue = waited >= PROOF_OVERDUE;
         let (level, line) = match (std::mem::replace(&mut self.is_overdue, is_overdue), is_overdue)
         {
             (false, true) => (
@@ -264,7 +264,7 @@ fn moves(
     log: &mut Log,
     slots: Range<usize>,
     catalog: &Catalog,
-    evidence: Evidence<'_>,
+    proof: BarrierProof<'_>,
     removed: &mut Removed,
 ) -> Vec<ControlItem> {
     let (mut moves, mut expiries) = (Vec::new(), Expiries::default());
@@ -282,9 +282,9 @@ fn moves(
             continue;
         }
         let Cut { expired, start } =
-            stored.cut(rules, |limit| evidence.retention(log, &stored, rules, limit));
+            stored.cut(rules, |limit| proof.retention(log, &stored, rules, limit));
         expiries.note(log, partition.key, expired);
-        let offset = start.min(evidence.end(log, partition));
+        let offset = start.min(proof.end(log, partition));
         if offset <= partition.log_start() {
             continue;
         }
@@ -399,7 +399,7 @@ pub(crate) fn start_after(log: &Log, until: Position) -> Position {
 /// Frees the segments that no partition needs. Other members need everything from `pinned` on.
 /// Returns how many segments were freed.
 pub fn trim(log: &mut Log, pinned: Option<Position>) -> usize {
-    let needed = log.partitions.reviewed_oldest.unwrap_or_else(|| needed(log));
+    let needed = log.partitions.planned_oldest.unwrap_or_else(|| needed(log));
     let needed = pinned.into_iter().chain(log.settled.pin()).fold(needed, Position::min);
     let freed = log.journal.trim(needed.min(log.checkpoint.position));
     log.settled.outlines.trim(log.journal.locate(log.journal.start()).0);

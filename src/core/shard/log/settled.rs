@@ -426,7 +426,7 @@ impl Log {
     /// compacted topic: the catalog may not know yet of a deadline for erasing them. The second is
     /// that the journal was discarded for a snapshot.
     #[cold]
-    pub(super) fn doubt_spares(&mut self, outputs: &mut VecDeque<Output>) {
+    pub(super) fn doubt_recycling(&mut self, outputs: &mut VecDeque<Output>) {
         let erasures = &mut self.settled.erasures;
         let files = self.settled.manifest.files();
         if std::mem::take(&mut erasures.is_given_up)
@@ -446,7 +446,7 @@ impl Log {
         let cached =
             self.journal.recent_from(self.applied().end).filter(|cached| cached.end == end);
         let Some(cached) = cached else { return };
-        let entry = Entry::of_page(cached.page.bytes(), cached.position);
+        let entry = Entry::of_buffer(cached.buffer.bytes(), cached.position);
         let memory_bytes = self.journal.recent_bytes_max() / 2;
         let (segment, at) = self.journal.locate(cached.position);
         self.settled.outlines.note(&entry, segment, at, memory_bytes);

@@ -6,7 +6,7 @@
 
 use crate::coordinator::{self, Coordinator};
 use crate::journal::format::RunKind;
-use crate::moves::{self, Excerpt};
+use crate::moves::{self, CopiedRange};
 use crate::packs;
 use crate::queues::{self, Letters};
 use crate::replicated::{Batch, Store};
@@ -56,7 +56,7 @@ pub struct Leaders {
     pub queues: Seat<queues::Leader>,
     /// The moving partition whose fence is queued or appended, but not applied yet. The leader
     /// fences one partition at a time.
-    pub sealing: Option<PartitionKey>,
+    pub fencing: Option<PartitionKey>,
 }
 
 /// A batch of changes to one kind of replicated state, which goes into an entry.
@@ -69,13 +69,13 @@ pub struct Decided {
     /// On the leader, the dead letters that go into the same entry.
     pub letters: Vec<Letters>,
     /// On the leader, the copied range of a moving partition that goes into the same entry.
-    pub excerpt: Option<Box<(PartitionKey, Excerpt)>>,
+    pub copied_range: Option<Box<(PartitionKey, CopiedRange)>>,
 }
 
 impl Decided {
     /// A batch of state changes that appends no records to any partition.
     pub(crate) fn new(kind: StateKind, batch: Batch) -> Decided {
-        Decided { kind, batch, endings: Vec::new(), letters: Vec::new(), excerpt: None }
+        Decided { kind, batch, endings: Vec::new(), letters: Vec::new(), copied_range: None }
     }
 }
 
@@ -250,7 +250,7 @@ impl Leaders {
         self.consumer_groups.leader = None;
         self.transactions.leader = None;
         self.queues.leader = None;
-        self.sealing = None;
+        self.fencing = None;
     }
 
     /// Whether this node still has the leader of `kind` that it had in `term`.

@@ -1,7 +1,7 @@
 //! Decides when a group's vote file is written. The file holds the group's term and vote, the last
 //! truncation of its journal, and how much of the journal is on disk.
 
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::journal::recovery::Truncation;
 use crate::replica::Vote;
 use crate::replica::vote::VoteFile;
@@ -39,7 +39,7 @@ impl Log {
     /// Writes to the vote file how much of the journal is on disk, if that has changed. After a
     /// crash, recovery can then tell damaged entries from entries that were never written.
     pub(crate) fn note_flushed(&mut self) {
-        let is_news = self.journal.flush_position() != self.vote_file.flushed;
+        let is_new = self.journal.flush_position() != self.vote_file.flushed;
         let (last, mut vote) = (self.last_entry(), self.vote_file.vote);
         // Raft never asks to write the term that it was started with. But a repair at the next
         // start relies on the vote file's term, so that must not be below the last entry's.
@@ -47,7 +47,7 @@ impl Log {
         if lacks_term {
             vote = Vote { term: last.term, voted_for: None };
         }
-        if (is_news || lacks_term) && last.index.0 > 0 {
+        if (is_new || lacks_term) && last.index.0 > 0 {
             self.votes.write_unless_waiting(vote);
         }
     }
@@ -76,7 +76,7 @@ impl Log {
 
     /// The offset and the bytes of the next write of the vote file, if one waits and no other is
     /// under way.
-    pub(crate) fn poll_vote(&mut self) -> Option<(u64, Page)> {
+    pub(crate) fn poll_vote(&mut self) -> Option<(u64, Buffer)> {
         if self.votes.out.is_some() {
             return None;
         }
@@ -87,7 +87,7 @@ impl Log {
         }
         self.vote_file.flushed = self.journal.flush_position();
         let (at, slot) = self.vote_file.next(vote);
-        Some((at, Page::copy_of(&slot)))
+        Some((at, Buffer::copy_of(&slot)))
     }
 
     /// Notes that the write of the vote file is done. Raft and the journal may have waited for it.

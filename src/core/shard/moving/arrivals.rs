@@ -102,7 +102,7 @@ impl Moving<'_> {
         if !matches!(offered.stage, Stage::Applied(_)) && log.has_unapplied_moves() {
             return None;
         }
-        if let Stage::New { header, offer: Offer::Excerpt(_) } = &offered.stage {
+        if let Stage::New { header, offer: Offer::CopiedRange(_) } = &offered.stage {
             if is_busy(log, now.time) {
                 return None;
             }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use super::Moving;
 use super::coordinators::Questions;
-use super::excerpts::{self, Reading};
+use super::copied_ranges::{self, Reading};
 use crate::journal::format::checksum;
 use crate::metadata::{Handover, Move, MoveChange, PartitionPlacement};
-use crate::moves::{Body, Envelope, Header, Holding, ImagePart, Offer, Seal, SourceEnds};
+use crate::moves::{Body, Envelope, Fence, Header, Holding, Offer, SourceEnds, StateSnapshotPart};
 use crate::partition::Partition;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::clients::fetch::Found;
@@ -27,11 +27,11 @@ use hutong_protocol::model::time::Time;
 /// After this long without an answer, the source asks the target or the catalog again.
 const REPEAT_MS: u32 = 250;
 /// Replaces `REPEAT_MS` after a copied range, which may have to wait for the target's disks.
-const EXCERPT_REPEAT_MS: u32 = 1000;
+const COPIED_RANGE_REPEAT_MS: u32 = 1000;
 /// If the target is silent for this long, that is reported as the reason why the move waits.
 const SILENCE: Duration = Duration::from_secs(3);
 /// A fenced partition is reopened if its move makes no progress for this long.
-const SEAL_PATIENCE: Duration = Duration::from_secs(2);
+const FENCE_PATIENCE: Duration = Duration::from_secs(2);
 /// The longest pause after a copied range. A target that took longer to answer was probably down.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The pause after an offer of which the target has taken nothing.
@@ -86,7 +86,7 @@ pub(super) struct Departure {
     may_close_at: Time,
     /// The pause that follows if the next attempt to fence the partition fails.
     closing_pause: Duration,
-    sealed: Option<Sealed>,
+    fenced: Option<Fenced>,
     /// The catalog command that finishes or cancels the move, or reopens the partition. It is
     /// proposed again and again until the catalog shows its effect.
     decided: Option<MoveChange>,
@@ -98,14 +98,14 @@ pub(super) struct Departure {
 
 /// The state of a move at its source while the partition is fenced.
 #[derive(Debug)]
-struct Sealed {
+struct Fenced {
     attempt: u32,
     /// When the target last got more records, or more of the state snapshot.
     progress_at: Time,
     /// The end of the fenced partition. Only transaction markers can still move it.
     end: Offset,
     /// The encoded state snapshot with its checksum. It is made when it is first needed.
-    image: Option<(Vec<u8>, u32)>,
+    state_snapshot: Option<(Vec<u8>, u32)>,
     /// How many bytes of the state snapshot the target has.
     delivered: usize,
 }
@@ -132,7 +132,7 @@ impl Departure {
             questions: Questions::default(),
             may_close_at: now,
             closing_pause: CLOSING_PAUSE,
-            sealed: None,
+            fenced: None,
             decided: None,
             next_watch: now.after_ms(WATCH_MS),
             lacked: i64::MAX,
@@ -151,27 +151,28 @@ impl Departure {
 
     /// Updates this state from the partition's applied fence. The fence of an attempt that is over
     /// is ignored, since it is about to be lifted.
-    fn follow_seal(&mut self, log: &Log, moving: &Move, now: Time) {
-        let seal = log.stores.moves.seals().get(&moving.from);
-        let seal = seal.filter(|seal| seal.copy == moving.copy && seal.attempt >= moving.attempt);
-        let attempt = seal.map(|seal| seal.attempt);
+    fn follow_fence(&mut self, log: &Log, moving: &Move, now: Time) {
+        let fence = log.stores.moves.fences().get(&moving.from);
+        let fence =
+            fence.filter(|fence| fence.copy == moving.copy && fence.attempt >= moving.attempt);
+        let attempt = fence.map(|fence| fence.attempt);
         let end = log.partitions.by_key(moving.from).map_or(Offset(0), Partition::high_watermark);
-        let sealed = attempt.map(|attempt| Sealed {
+        let fenced = attempt.map(|attempt| Fenced {
             attempt,
             progress_at: now,
             end,
-            image: None,
+            state_snapshot: None,
             delivered: 0,
         });
-        if self.sealed.as_ref().map(|sealed| sealed.attempt) == attempt {
+        if self.fenced.as_ref().map(|fenced| fenced.attempt) == attempt {
             // A marker has ended a transaction in the fenced partition. Start over with a new state
             // snapshot, since the target may be waiting to join that transaction.
-            if self.sealed.as_ref().is_some_and(|sealed| sealed.end != end) {
-                (self.sealed, self.due) = (sealed, now);
+            if self.fenced.as_ref().is_some_and(|fenced| fenced.end != end) {
+                (self.fenced, self.due) = (fenced, now);
             }
             return;
         }
-        if std::mem::replace(&mut self.sealed, sealed).is_some() {
+        if std::mem::replace(&mut self.fenced, fenced).is_some() {
             self.may_close_at = now + self.closing_pause;
             self.closing_pause = (2 * self.closing_pause).min(CLOSING_PAUSE_MAX);
         }
@@ -183,7 +184,7 @@ impl Departure {
 
     /// Whether the partition can be fenced now: the copy has nearly all records, and nothing else
     /// is in the way. If something is, it is noted in `obstacle`.
-    fn may_seal(&mut self, log: &Log, moving: &Move, now: Time, held_until: Time) -> bool {
+    fn may_fence(&mut self, log: &Log, moving: &Move, now: Time, held_until: Time) -> bool {
         let Some(partition) = log.partitions.by_key(moving.from) else { return false };
         let is_near = self.is_near || self.end >= partition.high_watermark();
         let Some(holding) = self.holding.filter(|_| is_near && self.may_close_at <= now) else {
@@ -216,7 +217,7 @@ impl Departure {
     /// Decides the outcome for a fenced partition: the move finishes once the target has adopted
     /// the copy, and the partition is reopened if there is no progress.
     fn decide(&mut self, partition: &Partition, copy: PartitionKey, now: Time) {
-        let Some(Sealed { attempt, progress_at, .. }) = self.sealed else { return };
+        let Some(Fenced { attempt, progress_at, .. }) = self.fenced else { return };
         let adoption = self.holding.and_then(|holding| holding.adoption);
         self.decided = match adoption.filter(|adoption| adoption.attempt == attempt) {
             Some(adoption) => {
@@ -224,7 +225,7 @@ impl Departure {
                 let handover = Handover { source_term: self.term, target_term, arrived };
                 Some(MoveChange::Finish { copy, attempt, handover })
             }
-            None if now.since(progress_at) >= SEAL_PATIENCE => {
+            None if now.since(progress_at) >= FENCE_PATIENCE => {
                 if partition.open_transactions().next().is_some() {
                     self.obstacle.get_or_insert(Obstacle::Transactions);
                 }
@@ -241,24 +242,37 @@ impl Departure {
         self.waiting_since = self.obstacle.map(|_| self.waiting_since.unwrap_or(now));
         let waited = self.waiting_since.map(|since| now.since(since));
         let is_late = deadline.is_some_and(|lag| waited >= Some(lag.max(DEADLINE_PATIENCE)));
-        if is_late && self.sealed.is_none() {
+        if is_late && self.fenced.is_none() {
             self.decided.get_or_insert(MoveChange::Cancel { copy, why: Cancellation::Deadline });
         }
     }
 
     /// The next part of a fenced partition's state snapshot.
-    fn image_part(&mut self, log: &Log, moving: &Move, holding: &Holding) -> Option<ImagePart> {
-        let (sealed, partition) = (self.sealed.as_mut()?, log.partitions.by_key(moving.from)?);
-        let (image, sum) = sealed.image.get_or_insert_with(|| {
-            let image = log.image(partition, self.placement, moving.copy).encode();
-            let sum = checksum(&image);
-            (image, sum)
+    fn state_snapshot_part(
+        &mut self,
+        log: &Log,
+        moving: &Move,
+        holding: &Holding,
+    ) -> Option<StateSnapshotPart> {
+        let (fenced, partition) = (self.fenced.as_mut()?, log.partitions.by_key(moving.from)?);
+        let (state_snapshot, sum) = fenced.state_snapshot.get_or_insert_with(|| {
+            let state_snapshot =
+                log.state_snapshot(partition, self.placement, moving.copy).encode();
+            let sum = checksum(&state_snapshot);
+            (state_snapshot, sum)
         });
-        let has = holding.draft.filter(|(other, at)| other == sum && *at < image.len() as u64);
+        let has =
+            holding.draft.filter(|(other, at)| other == sum && *at < state_snapshot.len() as u64);
         let at = has.map_or(0, |(_, at)| at as usize);
-        let end = image.len().min(at + MOVE_PART_BYTES);
-        let (bytes, is_last) = (image[at..end].to_vec(), end == image.len());
-        Some(ImagePart { attempt: sealed.attempt, sum: *sum, at: at as u64, bytes, is_last })
+        let end = state_snapshot.len().min(at + MOVE_PART_BYTES);
+        let (bytes, is_last) = (state_snapshot[at..end].to_vec(), end == state_snapshot.len());
+        Some(StateSnapshotPart {
+            attempt: fenced.attempt,
+            sum: *sum,
+            at: at as u64,
+            bytes,
+            is_last,
+        })
     }
 
     /// Updates the reason why the move waits, and checks every `WATCH_MS` whether the copy is
@@ -323,9 +337,9 @@ impl Moving<'_> {
                     departure.held_since = None;
                     departure.obstacle.take_if(|obstacle| *obstacle == Obstacle::Uploads);
                 }
-                match &mut departure.sealed {
-                    Some(sealed) if has_grown || delivered > sealed.delivered => {
-                        (sealed.progress_at, sealed.delivered) = (now, delivered);
+                match &mut departure.fenced {
+                    Some(fenced) if has_grown || delivered > fenced.delivered => {
+                        (fenced.progress_at, fenced.delivered) = (now, delivered);
                     }
                     None if has_grown => {
                         departure.due = now + took.unwrap_or_default().min(PAUSE_MAX)
@@ -342,13 +356,13 @@ impl Moving<'_> {
     fn drive(&mut self, departure: &mut Departure, moving: &Move) {
         let (now, deadline) = (self.now.time, self.deadline_of(moving));
         let log = &mut self.groups.get_mut(departure.placement.group).expect("it is led").log;
-        departure.follow_seal(log, moving, now);
+        departure.follow_fence(log, moving, now);
         departure.keep_deadline(moving.copy, deadline, now);
         if deadline.is_some() && departure.decided.is_none() {
             self.cancel_if_values_would_return(departure, moving);
         }
-        if departure.sealed.is_none() && departure.decided.is_none() {
-            self.seal_if_ready(departure, moving);
+        if departure.fenced.is_none() && departure.decided.is_none() {
+            self.fence_if_ready(departure, moving);
         }
         let log = &self.groups.get(departure.placement.group).expect("it is led").log;
         let Some(partition) = log.partitions.by_key(moving.from) else {
@@ -390,10 +404,10 @@ impl Moving<'_> {
                     self.on_read(departure, moving, read);
                 }
             }
-            Some(holding) if holding.end == end && departure.sealed.is_some() => {
+            Some(holding) if holding.end == end && departure.fenced.is_some() => {
                 let log = self.led(departure.placement.group).expect("it is led");
-                let part = departure.image_part(log, moving, &holding);
-                self.offer(departure, moving, part.map_or(Offer::Nothing, Offer::Image));
+                let part = departure.state_snapshot_part(log, moving, &holding);
+                self.offer(departure, moving, part.map_or(Offer::Nothing, Offer::StateSnapshot));
             }
             // The copy has all records, but the partition isn't fenced yet. The target is asked
             // again after a while, since its replicas may have caught up or fallen behind.
@@ -405,17 +419,17 @@ impl Moving<'_> {
     }
 
     /// Fences the partition, unless something is known that would keep the target from adopting it.
-    fn seal_if_ready(&mut self, departure: &mut Departure, moving: &Move) {
+    fn fence_if_ready(&mut self, departure: &mut Departure, moving: &Move) {
         let (source, now) = (departure.placement.group, self.now.time);
         let log = self.led(source).expect("it is led");
-        if !departure.may_seal(log, moving, now, self.state.held_until) {
+        if !departure.may_fence(log, moving, now, self.state.held_until) {
             return;
         }
         if self.coordinators_answer(source, moving, &mut departure.questions) {
             let has_deadline = self.deadline_of(moving).is_some();
-            let seal = Seal { copy: moving.copy, attempt: moving.attempt };
+            let fence = Fence { copy: moving.copy, attempt: moving.attempt };
             let log = &mut self.groups.get_mut(source).expect("it is led").log;
-            log.seal(moving.from, seal, has_deadline);
+            log.fence(moving.from, fence, has_deadline);
         } else if departure.questions.are_overdue(now) {
             departure.obstacle = Some(Obstacle::Transactions);
         }
@@ -464,10 +478,10 @@ impl Moving<'_> {
         };
         departure.unreadable_since = None;
         departure.obstacle.take_if(|obstacle| *obstacle == Obstacle::Unreadable);
-        match departure.reading.excerpt(&found, departure.end) {
-            Some((excerpt, is_all)) => {
+        match departure.reading.copied_range(&found, departure.end) {
+            Some((copied_range, is_all)) => {
                 departure.is_near = is_all;
-                self.offer(departure, moving, Offer::Excerpt(excerpt));
+                self.offer(departure, moving, Offer::CopiedRange(copied_range));
             }
             None if found.covered.is_empty() => departure.due = now.after_ms(REPEAT_MS),
             None => departure.due = now.after_ms(1),
@@ -479,7 +493,7 @@ impl Moving<'_> {
         let log = self.led(from).expect("it is led");
         let Some(partition) = log.partitions.by_key(moving.from) else { return };
         let header = self.header(departure, log, partition, &offer);
-        let is_large = matches!(offer, Offer::Excerpt(_)) && departure.sealed.is_none();
+        let is_large = matches!(offer, Offer::CopiedRange(_)) && departure.fenced.is_none();
         let topic = self.catalog.stored_partition(moving.from).map(|(topic, _)| &topic.config);
         let upload_end = topic.map(|topic| topic.upload_end(log.packed_end(partition)));
         if is_large && Some(departure.end) < upload_end {
@@ -490,7 +504,7 @@ impl Moving<'_> {
         self.state.last_serial += 1;
         departure.serial = self.state.last_serial;
         departure.holding = None;
-        departure.due = now.after_ms(if is_large { EXCERPT_REPEAT_MS } else { REPEAT_MS });
+        departure.due = now.after_ms(if is_large { COPIED_RANGE_REPEAT_MS } else { REPEAT_MS });
         let envelope = Envelope { from, copy: moving.copy, serial: departure.serial, body };
         self.send(moving.target, &envelope);
     }
@@ -504,10 +518,10 @@ impl Moving<'_> {
         offer: &Offer,
     ) -> Header {
         let mut header = Header { log_start: partition.log_start(), ..Header::default() };
-        let is_excerpt = matches!(offer, Offer::Excerpt(_));
+        let is_copied_range = matches!(offer, Offer::CopiedRange(_));
         // Until the first answer, the source doesn't know how much the copy lacks.
-        if is_excerpt {
-            (_, header.bytes_left) = excerpts::sizes(log, partition, Some(departure.end));
+        if is_copied_range {
+            (_, header.bytes_left) = copied_ranges::sizes(log, partition, Some(departure.end));
         }
         let has_level = self.catalog.level() >= FeatureLevel::SOURCE_ENDS;
         let found = self.catalog.stored_partition(partition.key);
@@ -517,12 +531,12 @@ impl Moving<'_> {
         let has_deadline = topic.config.compaction.is_some_and(|rules| rules.has_deadline());
         // The state snapshot is sent after the fence, so no client can have seen the effects of a
         // later round of compaction than this value shows.
-        let compacted = match has_deadline && !is_excerpt {
+        let compacted = match has_deadline && !is_copied_range {
             true => departure.outdated_until(log, partition),
             false => Offset(0),
         };
         header.ends = SourceEnds { packed: log.packed_end(partition), compacted };
-        if is_excerpt && header.ends.packed > Offset(0) && !topic.config.tiering.packs() {
+        if is_copied_range && header.ends.packed > Offset(0) && !topic.config.tiering.packs() {
             let unpacked_bytes = log.bytes_from(partition, header.ends.packed);
             header.packed_bytes_left = header.bytes_left.saturating_sub(unpacked_bytes);
         }

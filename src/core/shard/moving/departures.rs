@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use super::departure::Departure;
 use super::{Moves, Moving, is_led};
 use crate::metadata::{Catalog, Move};
-use crate::moves::{Record, Seal};
+use crate::moves::{Fence, Record};
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::Log;
 use hutong_protocol::kafka::move_fields::Progress;
-use hutong_protocol::limits::STEP_ITEMS;
+use hutong_protocol::limits::SLICE_ITEMS;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::moves::Obstacle;
 
@@ -26,7 +26,7 @@ impl Moves {
         let partition = log.partitions.by_key(moving.from)?;
         let departure = self.departures.get(&moving.copy);
         let (bytes, bytes_left) =
-            super::excerpts::sizes(log, partition, departure.map(|departure| departure.end));
+            super::copied_ranges::sizes(log, partition, departure.map(|departure| departure.end));
         let obstacle = departure.map_or(Some(Obstacle::Turn), |departure| departure.obstacle);
         Some(Progress { bytes, bytes_left, obstacle })
     }
@@ -34,15 +34,15 @@ impl Moves {
 
 impl Moving<'_> {
     /// Lifts the fences whose move, or attempt at it, is over according to the catalog.
-    pub(super) fn lift_seals(&mut self) {
+    pub(super) fn lift_fences(&mut self) {
         let logs = self.groups.iter_mut().map(|group| &mut group.log);
         for log in logs.filter(|log| log.has_closed(u64::MAX) && is_led(log)) {
             if log.has_unapplied_moves() {
                 continue;
             }
-            log.leaders.sealing = None;
-            let seals = log.stores.moves.seals().iter();
-            let lifted = seals.filter_map(|(key, seal)| lifted(self.catalog, *key, seal));
+            log.leaders.fencing = None;
+            let fences = log.stores.moves.fences().iter();
+            let lifted = fences.filter_map(|(key, fence)| lifted(self.catalog, *key, fence));
             let records = Vec::from_iter(lifted);
             if !records.is_empty() {
                 log.record_moves(&records, None);
@@ -64,7 +64,7 @@ impl Moving<'_> {
                 .filter(|(key, until)| until.is_none() && self.catalog.was_deleted(**key));
             let erased = unerased.map(|(key, _)| Record::Erase(*key, end));
             let records =
-                Vec::from_iter(erased.chain(deleted.map(Record::Forgotten)).take(STEP_ITEMS));
+                Vec::from_iter(erased.chain(deleted.map(Record::Forgotten)).take(SLICE_ITEMS));
             forgets |= !records.is_empty();
             if !records.is_empty() && !log.has_unapplied_moves() && !log.refuses_records(0) {
                 log.record_moves(&records, None);
@@ -93,7 +93,7 @@ impl Moving<'_> {
             let Some(log) = self.led(placement.group) else { continue };
             let (all, copying) = counts.entry(placement.group).or_default();
             let has_turn = *all < DEPARTURES_MAX && *copying < COPIES_MAX
-                || log.stores.moves.seals().contains_key(&moving.from);
+                || log.stores.moves.fences().contains_key(&moving.from);
             if !has_turn || self.state.departures.contains_key(&moving.copy) {
                 continue;
             }
@@ -132,11 +132,11 @@ impl Moving<'_> {
 
 /// The record that lifts a fence, if the catalog shows that the fence's attempt is over. An
 /// outdated catalog never shows that too early, so the fence is safe with it.
-fn lifted(catalog: &Catalog, key: PartitionKey, seal: &Seal) -> Option<Record> {
+fn lifted(catalog: &Catalog, key: PartitionKey, fence: &Fence) -> Option<Record> {
     if catalog.was_deleted(key) {
-        return Some(Record::Unsealed { key, left_by: catalog.version });
+        return Some(Record::Unfenced { key, left_by: catalog.version });
     }
-    let is_over = catalog.was_deleted(seal.copy)
-        || catalog.move_to(seal.copy).is_some_and(|moving| moving.attempt > seal.attempt);
-    is_over.then_some(Record::Unsealed { key, left_by: 0 })
+    let is_over = catalog.was_deleted(fence.copy)
+        || catalog.move_to(fence.copy).is_some_and(|moving| moving.attempt > fence.attempt);
+    is_over.then_some(Record::Unfenced { key, left_by: 0 })
 }

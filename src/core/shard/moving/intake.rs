@@ -1,10 +1,10 @@
 //! Checks at a move's target whether an offer continues the copy, and is valid. No replica can
 //! refuse a committed entry, so all checks come before the offer is appended.
 
-use super::excerpts;
+use super::copied_ranges;
 use crate::journal::format::checksum;
 use crate::metadata::Move;
-use crate::moves::{Arrival, Excerpt, Header, Image, ImagePart, Offer, Record};
+use crate::moves::{Arrival, CopiedRange, Header, Offer, Record, StateSnapshot, StateSnapshotPart};
 use crate::partition::Partition;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::{Log, moves};
@@ -19,7 +19,7 @@ use hutong_protocol::model::position::Offset;
 pub(super) struct Fitting {
     log_start: Offset,
     records: Vec<Record>,
-    excerpt: Option<Excerpt>,
+    copied_range: Option<CopiedRange>,
     /// The partition's open transactions, if this offer completes the state snapshot.
     pub open: Vec<Opened>,
 }
@@ -48,17 +48,17 @@ impl Fitting {
         let mut records = Vec::from_iter(is_unnoted.then_some(Record::HasDeadline(key)));
         let ends = ends.merged(store.source_ends(key));
         records.extend((ends != store.source_ends(key)).then_some(Record::SourceEnds(key, ends)));
-        let mut fitting = Fitting { log_start, records, excerpt: None, open: Vec::new() };
+        let mut fitting = Fitting { log_start, records, copied_range: None, open: Vec::new() };
         let bytes = match offer {
-            Offer::Excerpt(excerpt) if fits(&excerpt, copy)? => {
+            Offer::CopiedRange(copied_range) if fits(&copied_range, copy)? => {
                 fitting.records.extend((!store.is_copying(key)).then_some(Record::Copying(key)));
-                fitting.excerpt.insert(excerpt).batches.len()
+                fitting.copied_range.insert(copied_range).batches.len()
             }
-            Offer::Image(part) if part.attempt >= moving.attempt => {
+            Offer::StateSnapshot(part) if part.attempt >= moving.attempt => {
                 let Some(open) = follows(&part, log, copy)? else { return Ok(None) };
                 let bytes = part.bytes.len();
                 fitting.open = open;
-                fitting.records.push(Record::Image(key, log.replica.term(), part));
+                fitting.records.push(Record::StateSnapshot(key, log.replica.term(), part));
                 bytes
             }
             // An empty offer only brings the source's log start. The copy of a blocked move needs
@@ -83,15 +83,18 @@ impl Fitting {
         if offset > copy.log_start() && !is_queued {
             log.control.push(ControlItem::LogStart { partition: key, offset, request: None });
         }
-        if !self.records.is_empty() || self.excerpt.is_some() {
-            log.record_moves(&self.records, self.excerpt.map(|excerpt| (key, excerpt)));
+        if !self.records.is_empty() || self.copied_range.is_some() {
+            log.record_moves(
+                &self.records,
+                self.copied_range.map(|copied_range| (key, copied_range)),
+            );
         }
     }
 }
 
-fn fits(excerpt: &Excerpt, copy: &Partition) -> Result<bool, Cancellation> {
-    match excerpt.from == copy.log_end() {
-        true if !excerpts::is_intact(excerpt) => Err(Cancellation::Misfit),
+fn fits(copied_range: &CopiedRange, copy: &Partition) -> Result<bool, Cancellation> {
+    match copied_range.from == copy.log_end() {
+        true if !copied_ranges::is_intact(copied_range) => Err(Cancellation::Misfit),
         fits => Ok(fits),
     }
 }
@@ -100,7 +103,7 @@ fn fits(excerpt: &Excerpt, copy: &Partition) -> Result<bool, Cancellation> {
 /// complete a snapshot that matches the copy. For that part, the result has the partition's open
 /// transactions, and for earlier parts it is empty.
 fn follows(
-    part: &ImagePart,
+    part: &StateSnapshotPart,
     log: &Log,
     copy: &Partition,
 ) -> Result<Option<Vec<Opened>>, Cancellation> {
@@ -117,17 +120,18 @@ fn follows(
         return Ok(Some(Vec::new()));
     }
     let bytes = [earlier, &part.bytes].concat();
-    let image = Image::decode(&bytes).ok().filter(|_| checksum(&bytes) == part.sum);
-    let image = image.ok_or(Cancellation::Misfit)?;
-    if image.epochs.end != copy.log_end() {
+    let state_snapshot =
+        StateSnapshot::decode(&bytes).ok().filter(|_| checksum(&bytes) == part.sum);
+    let state_snapshot = state_snapshot.ok_or(Cancellation::Misfit)?;
+    if state_snapshot.epochs.end != copy.log_end() {
         return Ok(None);
     }
-    let (_, queues) = moves::contents(&image).or(Err(Cancellation::Misfit))?;
+    let (_, queues) = moves::contents(&state_snapshot).or(Err(Cancellation::Misfit))?;
     // Ignore transactions that begin before the log start. They only look open because their
     // markers were deleted before they were copied, and their records are deleted, too.
-    let open = copy.open_transactions().filter(|(_, first)| *first >= image.log_start);
+    let open = copy.open_transactions().filter(|(_, first)| *first >= state_snapshot.log_start);
     let open = Vec::from_iter(open.map(|(producer_id, _)| producer_id));
-    let is_listed = |id: &i64| image.open.iter().any(|opened| opened.producer.id == *id);
+    let is_listed = |id: &i64| state_snapshot.open.iter().any(|opened| opened.producer.id == *id);
     if !open.iter().all(is_listed) || queues.iter().any(|(id, _)| id.partition != copy.key) {
         return Err(Cancellation::Misfit);
     }
@@ -136,6 +140,6 @@ fn follows(
         count @ 1.. if others + count > QUEUES_MAX => Err(Cancellation::TooManyQueues),
         // An open transaction whose first records were deleted doesn't appear in the copy. The
         // snapshot is then not taken, and the move waits until that transaction ends.
-        _ => Ok((open.len() == image.open.len()).then_some(image.open)),
+        _ => Ok((open.len() == state_snapshot.open.len()).then_some(state_snapshot.open)),
     }
 }

@@ -8,7 +8,7 @@
 //!
 //! - `departures`: chooses which partitions a source sends now, and cleans up after a move
 //! - `departure`: the steps of one move at its source
-//! - `excerpts`: reads and checks the batches of copied ranges
+//! - `copied_ranges`: reads and checks the batches of copied ranges
 //! - `coordinators`: checks whether open transactions can move with the partition
 //! - `arrivals`: the steps of a move at its target
 //! - `intake`: checks whether an offer continues the copy
@@ -45,13 +45,13 @@ use hutong_protocol::model::time::{Now, Time};
 
 mod arrivals;
 mod coordinators;
+mod copied_ranges;
 mod departure;
 mod departures;
-mod excerpts;
 mod intake;
 mod room;
 
-pub(crate) use excerpts::sizes;
+pub(crate) use copied_ranges::sizes;
 
 /// How often the moves of this shard are compared with the catalog, while there are any.
 const REVIEW_MS: u32 = 100;
@@ -126,7 +126,7 @@ impl Moving<'_> {
         let waiting = self.count_unappended();
         let is_reviewed =
             self.state.next_review <= self.now.time || self.state.reviewed != self.catalog.version;
-        self.lift_seals();
+        self.lift_fences();
         if is_reviewed {
             self.state.next_review = self.now.time.after_ms(REVIEW_MS);
             if self.state.reviewed != self.catalog.version {
@@ -139,7 +139,7 @@ impl Moving<'_> {
             self.state.is_used = forgets
                 || self.catalog.moves().len() > 0
                 || !self.state.offers.is_empty()
-                || self.groups.iter().any(|group| !group.log.stores.moves.seals().is_empty());
+                || self.groups.iter().any(|group| !group.log.stores.moves.fences().is_empty());
         }
         self.deliver();
         self.drive_departures();

@@ -14,7 +14,7 @@ use hutong_protocol::model::position::{LogIndex, Term};
 /// The state of one group on one shard, from which a backup chooses where to end its copy of the
 /// journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GroupCut {
+pub struct GroupPoint {
     pub group: RaftGroupId,
     pub term: Term,
     pub committed: LogIndex,
@@ -106,7 +106,7 @@ pub fn listing(bytes: &[u8]) -> Result<Listing, NotUnderstood> {
     Ok(listing)
 }
 
-impl GroupCut {
+impl GroupPoint {
     /// Appends the group's state to the answer for a backup.
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
         out.extend(self.group.0.to_le_bytes());
@@ -117,10 +117,10 @@ impl GroupCut {
     }
 
     /// Reads the answer of a shard.
-    pub fn decode_all(bytes: &[u8]) -> Result<Vec<GroupCut>, NotUnderstood> {
+    pub fn decode_all(bytes: &[u8]) -> Result<Vec<GroupPoint>, NotUnderstood> {
         let (mut reader, mut all) = (PeerFields::new(bytes), Vec::new());
         while !reader.rest.is_empty() {
-            all.push(GroupCut {
+            all.push(GroupPoint {
                 group: reader.group()?,
                 term: reader.term()?,
                 committed: LogIndex(reader.u64()?),

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::hello::{self, FeatureLevels, Hello, Refusal, VISITOR};
+use crate::shard::peers::hello::{self, ADMIN_CLIENT, FeatureLevels, Hello, Refusal};
 use crate::shard::peers::link::{Asked, Peer, RemoteShard};
-use crate::shard::peers::refusal::refusal_of_visitor;
+use crate::shard::peers::refusal::refusal_of_admin_client;
 use crate::shard::peers::wire::Request;
 use crate::shard::peers::{NodeFacts, PeerEvent, Peers};
 use hutong_protocol::model::ids::{ConnectionId, NodeId, ShardId, shard_of_group};
@@ -84,12 +84,12 @@ impl Peers {
 
     /// Another node or a tool has dialed and sent its hello.
     pub(super) fn on_hello(&mut self, reply: ReplyTo, hello: Hello, now: Time) {
-        let visits = hello.node == VISITOR;
-        let refusal = match visits {
-            true => refusal_of_visitor(&self.hello, &hello).map(Refusal::from),
+        let is_admin_client = hello.node == ADMIN_CLIENT;
+        let refusal = match is_admin_client {
+            true => refusal_of_admin_client(&self.hello, &hello).map(Refusal::from),
             false => self.refusal(&hello, now),
         };
-        if refusal.is_none() && !visits && self.marks_first(&hello) {
+        if refusal.is_none() && !is_admin_client && self.marks_first(&hello) {
             // The other node dials again later. By then the data directory is marked, or this node
             // knows that it can't be.
             return self.close(reply.connection, now);
@@ -100,10 +100,10 @@ impl Peers {
         };
         self.answer(reply, |out| hello::put_hello_answer(&answer, out));
         match refusal {
-            Some(_) if visits => self.close(reply.connection, now),
-            None if visits => {
+            Some(_) if is_admin_client => self.close(reply.connection, now),
+            None if is_admin_client => {
                 if let Some(link) = self.links.get_mut(&reply.connection) {
-                    link.visitor = Some(hello.version);
+                    link.admin_client = Some(hello.version);
                 }
             }
             Some(refusal) => {

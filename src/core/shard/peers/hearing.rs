@@ -5,18 +5,18 @@ use bytes::Bytes;
 use crate::metadata::Layout;
 use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::endpoints::Endpoints;
-use crate::shard::boundary::news::{CatalogMark, MembersTold};
+use crate::shard::boundary::gossip::{CatalogMark, MembersTold};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::LogAnswer;
-use crate::shard::peers::hello::{Hello, VISITOR};
+use crate::shard::peers::admin_call::AdminCall;
+use crate::shard::peers::gossip_wire::Gossip;
+use crate::shard::peers::hello::{ADMIN_CLIENT, Hello};
 use crate::shard::peers::kinds::{Answer, RequestKind, Senders};
 use crate::shard::peers::link::Asked;
-use crate::shard::peers::news_wire::News;
 use crate::shard::peers::relay::ANSWERED;
 use crate::shard::peers::repair_wire::{self, JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
-use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
-use crate::shard::peers::visit::Visit;
+use crate::shard::peers::snapshot_wire::{Offer, PartHead, ReplicaStatus};
 use crate::shard::peers::wire::{self, NotUnderstood, Request};
 use crate::shard::peers::{Peers, hello};
 use hutong_protocol::duplex::{Frame, Frames, Kind};
@@ -41,7 +41,7 @@ pub enum PeerEvent {
     /// Another member asks how far a group's journal reaches on this node.
     Where { group: RaftGroupId, reply: ReplyTo },
     /// Another member of a group can't write to its disk now.
-    Unfit { node: NodeId, group: RaftGroupId, is_full: bool },
+    BadDisk { node: NodeId, group: RaftGroupId, is_full: bool },
     /// Another node announces a clean shutdown, so it can leave the list of brokers at once.
     Leaves { node: NodeId },
     /// A node tells its time of day.
@@ -49,14 +49,14 @@ pub enum PeerEvent {
     /// Another node reports restored partitions, which time-based retention skips for a while.
     Spared(Spared),
     /// A node's gossip about its catalog, its links and the groups that it leads.
-    News(Box<News>),
+    Gossip(Box<Gossip>),
     /// The version of another node's catalog.
     Catalog(CatalogMark),
     /// A voter tells where its journal of group 0 ends, in a round that confirms this node's
     /// catalog.
-    CatalogEnd { from: NodeId, round: u64, standing: Standing },
+    CatalogEnd { from: NodeId, round: u64, status: ReplicaStatus },
     /// The state of a member's replica of a group. `unasked` if the member sent it on its own.
-    Stands { from: NodeId, group: RaftGroupId, standing: Standing, unasked: bool },
+    Stands { from: NodeId, group: RaftGroupId, status: ReplicaStatus, unasked: bool },
     /// A leader offers this member a snapshot.
     Offered { from: NodeId, group: RaftGroupId, offer: Offer, reply: ReplyTo },
     /// A part of a snapshot has arrived.
@@ -83,7 +83,7 @@ pub enum PeerEvent {
     /// A newer layout, from a node that follows it.
     Layout(Box<Layout>),
     /// An admin call from a tool, or from a node that isn't part of the cluster yet.
-    Visit { visit: Visit, reply: ReplyTo },
+    AdminCall { call: AdminCall, reply: ReplyTo },
     /// A node leads a group and is ready to serve its clients.
     Leads { node: NodeId, group: RaftGroupId, term: Term },
     /// A command for the catalog, proposed by another node.
@@ -175,7 +175,7 @@ impl Peers {
                 | Request::Transact { .. }
                 | Request::Clock(_)
                 | Request::Spared(_)
-                | Request::News(_)
+                | Request::Gossip(_)
                 | Request::Catalog(_)
         );
         let reply = ReplyTo { connection, serial: frame.serial, at_once };
@@ -183,7 +183,7 @@ impl Peers {
             return Ok(());
         }
         // The sender of a connection's first request isn't known yet.
-        let mut from = VISITOR;
+        let mut from = ADMIN_CLIENT;
         if let Some(kind) = request.kind() {
             from = self.sender(connection, kind)?;
             if kind.answer() == Answer::Empty {
@@ -193,11 +193,11 @@ impl Peers {
         self.handle(from, request, reply, bytes, now)
     }
 
-    /// The node that has sent a request of this kind, or `VISITOR`. An error if the sender must not
-    /// send it.
+    /// The node that has sent a request of this kind, or `ADMIN_CLIENT`. An error if the sender
+    /// must not send it.
     fn sender(&mut self, connection: ConnectionId, kind: RequestKind) -> Result<NodeId, String> {
         let link = self.links.get(&connection);
-        let visits = link.is_some_and(|link| link.visitor.is_some());
+        let admin_calls = link.is_some_and(|link| link.admin_client.is_some());
         match link.and_then(|link| link.peer) {
             Some(peer) => {
                 if kind != RequestKind::Refuse {
@@ -205,7 +205,7 @@ impl Peers {
                 }
                 Ok(peer.place.node)
             }
-            None if visits && kind.senders() == Senders::All => Ok(VISITOR),
+            None if admin_calls && kind.senders() == Senders::All => Ok(ADMIN_CLIENT),
             None => Err("it speaks before it says who it is".into()),
         }
     }
@@ -234,7 +234,7 @@ impl Peers {
                 self.heard_epoch(reply.connection, epoch);
                 return Ok(());
             }
-            Request::Visit(visit) => PeerEvent::Visit { visit, reply },
+            Request::AdminCall(call) => PeerEvent::AdminCall { call, reply },
             Request::Propose { command } => {
                 if self.refuses_layout(from, command, reply) {
                     return Ok(());
@@ -253,15 +253,17 @@ impl Peers {
             }
             Request::Members { group } => PeerEvent::AsksMembers { group, reply },
             Request::Quorum { group } => PeerEvent::AsksQuorum { group, reply },
-            Request::Unfit { group, is_full } => PeerEvent::Unfit { node: from, group, is_full },
+            Request::BadDisk { group, is_full } => {
+                PeerEvent::BadDisk { node: from, group, is_full }
+            }
             Request::Leaves => PeerEvent::Leaves { node: from },
             Request::Spared(spared) => PeerEvent::Spared(spared),
             Request::Clock(says) => PeerEvent::Clock { node: from, says },
-            Request::News(news) => PeerEvent::News(news),
+            Request::Gossip(gossip) => PeerEvent::Gossip(gossip),
             Request::Catalog(mark) => PeerEvent::Catalog(mark),
             Request::Where { group } => PeerEvent::Where { group, reply },
-            Request::Standing { group, standing } => {
-                PeerEvent::Stands { from, group, standing, unasked: true }
+            Request::Status { group, status } => {
+                PeerEvent::Stands { from, group, status, unasked: true }
             }
             Request::Offer { group, offer } => PeerEvent::Offered { from, group, offer, reply },
             Request::Part { group, head, bytes: part } => {
@@ -325,7 +327,7 @@ impl Peers {
                 let answer = Box::new(LogAnswer::Retry(format!("node {from} hasn't answered")));
                 self.events.push(PeerEvent::Schemas { number, answer });
             }
-            Asked::Detoured { to, asked } => self.on_unanswered(to, *asked),
+            Asked::ByRelay { to, asked } => self.on_unanswered(to, *asked),
             Asked::Relayed { reply, .. } => self.answer(reply, |_| {}),
             _ => {}
         }
@@ -356,12 +358,12 @@ impl Peers {
                 self.events.push(PeerEvent::Marked { from, marked: wire::marked(payload)? });
             }
             (Asked::Where { group }, Some(from)) => {
-                let standing = Standing::decode(payload)?;
-                self.events.push(PeerEvent::Stands { from, group, standing, unasked: false });
+                let status = ReplicaStatus::decode(payload)?;
+                self.events.push(PeerEvent::Stands { from, group, status, unasked: false });
             }
             (Asked::CatalogEnd { round }, Some(from)) => {
-                let standing = Standing::decode(payload)?;
-                self.events.push(PeerEvent::CatalogEnd { from, round, standing });
+                let status = ReplicaStatus::decode(payload)?;
+                self.events.push(PeerEvent::CatalogEnd { from, round, status });
             }
             (Asked::Members { group }, _) => {
                 if let Some(told) = wire::members(payload)? {
@@ -402,7 +404,7 @@ impl Peers {
             (Asked::Probe, _) => {
                 self.links.entry(connection).and_modify(|link| link.is_probing = false);
             }
-            (Asked::Detoured { to, asked }, _) => match payload.strip_prefix(&[ANSWERED]) {
+            (Asked::ByRelay { to, asked }, _) => match payload.strip_prefix(&[ANSWERED]) {
                 Some(answer) => self.take_answer(connection, Some(to), *asked, answer, now)?,
                 None => self.on_unanswered(to, *asked),
             },

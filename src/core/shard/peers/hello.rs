@@ -15,9 +15,9 @@ use hutong_protocol::model::ids::{NodeId, ShardId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Release};
 
 /// The node id in the hello of an *admin client*: a tool, or a node that hasn't joined or hasn't
-/// opened its journals yet. Such a sender may only send a `Visit`, ask about journals and the
+/// opened its journals yet. Such a sender may only send a `AdminCall`, ask about journals and the
 /// layout, and offer intact copies of damaged entries.
-pub const VISITOR: NodeId = NodeId(u32::MAX);
+pub const ADMIN_CLIENT: NodeId = NodeId(u32::MAX);
 
 /// The identity of one side of a connection, and the settings that must be equal in the whole
 /// cluster.
@@ -80,11 +80,11 @@ impl FeatureLevels {
 
 impl Hello {
     /// The hello of a tool for the cluster with this id, or for any cluster if the id is empty.
-    pub fn of_visitor(cluster_id: &str) -> Hello {
+    pub fn of_admin_client(cluster_id: &str) -> Hello {
         Hello {
             version: PROTOCOL_VERSION,
             cluster_id: cluster_id.into(),
-            node: VISITOR,
+            node: ADMIN_CLIENT,
             shard: ShardId(0),
             incarnation: 0,
             directory: 0,

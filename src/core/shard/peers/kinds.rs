@@ -9,8 +9,8 @@
 //! (`kinds/tests`) and a line in `docs/dev/peer-protocol.md`. Nodes that haven't opened their
 //! journals yet refuse the request, unless it is a question about journals (`repair_wire`).
 //!
-//! `Request::Hello` and `Request::Visit` aren't in the list. They begin with magic bytes in place
-//! of a number.
+//! `Request::Hello` and `Request::AdminCall` aren't in the list. They begin with magic bytes in
+//! place of a number.
 
 use hutong_protocol::model::release::PEER_PROTOCOL_OLDEST;
 
@@ -97,8 +97,8 @@ requests! {
     Layout   = 8,  from All,   answer Full;
     Offer    = 10, from Nodes, answer Full;
     Part     = 11, from Nodes, answer Full;
-    Standing = 12, from Nodes, answer Empty;
-    Unfit    = 13, from Nodes, answer Empty;
+    Status   = 12, from Nodes, answer Empty;
+    BadDisk  = 13, from Nodes, answer Empty;
     Mark     = 14, from Nodes, answer Full;
     Entry    = 16, from All,   answer Full;
     Sums     = 17, from All,   answer Full;
@@ -112,7 +112,7 @@ requests! {
     Leaves   = 28, from Nodes, answer Empty;
     Queues   = 29, from Nodes, answer Empty;
     Clock    = 30, from Nodes, answer Empty;
-    News     = 40, from Nodes, answer Empty;
+    Gossip   = 40, from Nodes, answer Empty;
     Catalog  = 41, from Nodes, answer Empty;
     Relay    = 42, from Nodes, answer Full;
     Probe    = 43, from Nodes, answer Empty;

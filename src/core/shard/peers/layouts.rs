@@ -9,8 +9,8 @@ use std::time::Duration;
 use crate::metadata::Command;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
+use crate::shard::peers::admin_call::below_floor;
 use crate::shard::peers::link::{Asked, Link, RemoteShard};
-use crate::shard::peers::visit::below_floor;
 use crate::shard::peers::wire::{self, Request};
 use hutong_protocol::model::ids::{ConnectionId, NodeId};
 use hutong_protocol::model::time::Time;
@@ -51,9 +51,9 @@ impl Peers {
                 continue;
             };
             newest = newest.max((link.epoch > own).then_some((link.epoch, place)));
-            let is_news = link.told_epoch < own;
-            if is_news || now.since(link.last_heard) > QUIET {
-                let told = Request::Epoch { epoch: if is_news { own } else { 0 } };
+            let is_new = link.told_epoch < own;
+            if is_new || now.since(link.last_heard) > QUIET {
+                let told = Request::Epoch { epoch: if is_new { own } else { 0 } };
                 if self.ask(place, Asked::Nothing, &told) {
                     self.link_to(place).told_epoch = own;
                 }

@@ -77,7 +77,7 @@ pub enum Asked {
     },
     Probe,
     /// A request of this node, which the other side relays to the node `to`.
-    Detoured {
+    ByRelay {
         to: NodeId,
         asked: Box<Asked>,
     },
@@ -123,7 +123,7 @@ pub struct Link {
     pub told_epoch: u64,
     /// The newest protocol version of the other side, if that is an admin client and not a node. An
     /// admin client may ask about journals.
-    pub visitor: Option<u16>,
+    pub admin_client: Option<u16>,
     /// The rights of the other side, as long as it isn't known to be a node of the cluster.
     pub trust: Trust,
     pub outstanding: Outstanding<Asked>,
@@ -157,7 +157,7 @@ impl Link {
             has_accepted: false,
             epoch: 0,
             told_epoch: 0,
-            visitor: None,
+            admin_client: None,
             trust: Trust::NONE,
             outstanding: Outstanding::new(PEER_REQUESTS_MAX),
             incoming: Incoming::default(),
@@ -175,19 +175,19 @@ impl Link {
         }
     }
 
-    /// Sends a request. `payload` appends its bytes, and `pages` follow without being copied.
+    /// Sends a request. `payload` appends its bytes, and `buffers` follow without being copied.
     /// Returns false if there is no room for the request.
     pub fn ask(
         &mut self,
         asked: Asked,
         payload: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice>,
+        buffers: Vec<ResponseSlice>,
     ) -> bool {
         if self.is_choked() {
             return false;
         }
         let Some(serial) = self.outstanding.ask(asked) else { return false };
-        self.put(Kind::Request, serial, payload, pages);
+        self.put(Kind::Request, serial, payload, buffers);
         true
     }
 
@@ -249,19 +249,19 @@ impl Link {
         kind: Kind,
         serial: Serial,
         payload: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice>,
+        buffers: Vec<ResponseSlice>,
     ) {
         let at = self.tail.len();
         self.tail.reserve(SMALL_FRAME_BYTES);
         self.tail.extend([0; HEAD_BYTES]);
         payload(&mut self.tail);
-        let page_bytes: usize = pages.iter().map(ResponseSlice::len).sum();
-        let payload_bytes = self.tail.len() - at - HEAD_BYTES + page_bytes;
+        let buffer_bytes: usize = buffers.iter().map(ResponseSlice::len).sum();
+        let payload_bytes = self.tail.len() - at - HEAD_BYTES + buffer_bytes;
         self.tail[at..at + HEAD_BYTES].copy_from_slice(&head(kind, serial, payload_bytes));
         self.unsent_bytes += HEAD_BYTES + payload_bytes;
-        if !pages.is_empty() {
+        if !buffers.is_empty() {
             self.flush_tail();
-            self.parts.extend(pages);
+            self.parts.extend(buffers);
         }
     }
 

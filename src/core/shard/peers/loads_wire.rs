@@ -4,12 +4,12 @@
 use crate::metadata::layout::growth::Supply;
 use crate::metadata::layout::loads::{GroupLoad, Loads};
 use crate::metadata::layout::room::DiskUse;
+use crate::shard::peers::admin_call::REMOVALS_FROM;
 use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
-use crate::shard::peers::visit::REMOVALS_FROM;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::NodeId;
 
-/// The answer to [`Visit::Loads`](super::visit::Visit::Loads).
+/// The answer to [`AdminCall::Loads`](super::admin_call::AdminCall::Loads).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoadsTold {
     pub loads: Loads,

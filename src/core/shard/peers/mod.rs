@@ -18,13 +18,13 @@
 //! - `snapshot_wire`, `repair_wire`, `settled_wire`: the encoding of messages about snapshots,
 //!   about journal entries and about settled records
 //! - `schema_wire`: the encoding of the requests about the schema registry's topic
-//! - `news_wire`: a node's gossip about itself, and its encoding
-//! - `visit`, `visit_answers`: the encoding of admin calls, which come from tools and from nodes
-//!   that want to join, and of their answers
+//! - `gossip_wire`: a node's gossip about itself, and its encoding
+//! - `admin_call`, `admin_answers`: the encoding of admin calls, which come from tools and from
+//!   nodes that want to join, and of their answers
 //! - `loads_wire`: the encoding of the groups' loads, for tools
 //! - `backup_wire`: the encoding of a backup's requests for files and commit indexes
-//! - `cut`: the protocol by which a backup finds a consistent backup point in all journals
-//! - `pulse`: a shard's statistics of traffic and latencies for the web UI, and their encoding
+//! - `backup_point`: the protocol by which a backup finds a consistent backup point in all journals
+//! - `stats`: a shard's statistics of traffic and latencies for the web UI, and their encoding
 //! - `link`: one connection
 //! - `dials`: decides which shards of other nodes this shard dials, and when
 //! - `greetings`: dials nodes that should have dialed this one
@@ -50,17 +50,20 @@ use crate::shard::peers::greetings::Missed;
 use crate::shard::peers::hello::Hello;
 use crate::shard::peers::link::{Asked, Link, Peer, RemoteShard};
 use crate::shard::peers::refusal::Refused;
-use crate::shard::peers::relay::Detours;
+use crate::shard::peers::relay::RelayRoutes;
 use crate::shard::peers::trust::Trust;
 use crate::shard::peers::wire::Request;
 use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, NodeId, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_protocol::model::time::Time;
 
+mod admin_answers;
+pub mod admin_call;
+pub mod backup_point;
 pub mod backup_wire;
-pub mod cut;
 mod dials;
 mod fields;
+pub mod gossip_wire;
 mod greetings;
 pub mod handshake;
 mod hearing;
@@ -69,8 +72,6 @@ pub mod kinds;
 mod layouts;
 pub mod link;
 pub mod loads_wire;
-pub mod news_wire;
-pub mod pulse;
 pub mod refusal;
 mod relay;
 pub mod repair_wire;
@@ -78,9 +79,8 @@ mod schema_wire;
 pub mod settled_wire;
 pub mod snapshot_wire;
 mod speaking;
+pub mod stats;
 pub mod trust;
-pub mod visit;
-mod visit_answers;
 pub mod wire;
 
 pub use hearing::PeerEvent;
@@ -121,7 +121,7 @@ pub struct Peers {
     up: BTreeMap<RemoteShard, ConnectionId>,
     /// The nodes that were logged as unreachable.
     absent: BTreeSet<NodeId>,
-    detours: Detours,
+    relay_routes: RelayRoutes,
     dials: Dials,
     missed: Missed,
     dialed: u64,
@@ -187,7 +187,7 @@ impl Peers {
             links: BTreeMap::new(),
             up: BTreeMap::new(),
             absent: BTreeSet::new(),
-            detours: Detours::default(),
+            relay_routes: RelayRoutes::default(),
             dials: Dials::default(),
             missed: Missed::default(),
             dialed: 0,
@@ -360,9 +360,9 @@ impl Peers {
     }
 
     /// Whether a connection is that of an admin client whose protocol is older than `version`.
-    pub(crate) fn is_visitor_before(&self, connection: ConnectionId, version: u16) -> bool {
-        let visitor = self.links.get(&connection).and_then(|link| link.visitor);
-        visitor.is_some_and(|speaks| speaks < version)
+    pub(crate) fn is_admin_client_before(&self, connection: ConnectionId, version: u16) -> bool {
+        let admin_client = self.links.get(&connection).and_then(|link| link.admin_client);
+        admin_client.is_some_and(|speaks| speaks < version)
     }
 
     /// Whether the node on a connection speaks at least this version of the protocol.

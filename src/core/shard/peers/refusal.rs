@@ -49,7 +49,7 @@ impl Refusal {
 }
 
 /// Why a tool is refused. The text is shown to its user.
-pub fn refusal_of_visitor(own: &Hello, hello: &Hello) -> Option<String> {
+pub fn refusal_of_admin_client(own: &Hello, hello: &Hello) -> Option<String> {
     if common_version(own, hello).is_none() {
         return Some(format!(
             "this tool speaks version {} of the peer protocol, and node {} version {}: take the \

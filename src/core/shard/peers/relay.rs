@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::shard::boundary::news::Overview;
+use crate::shard::boundary::gossip::Overview;
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
@@ -24,7 +24,7 @@ use hutong_protocol::model::time::Time;
 
 /// Requests are only relayed once the direct link has been missing for this long. Shorter gaps are
 /// normal when the other node has just started or died.
-const DETOUR_AFTER: Duration = Duration::from_secs(2);
+const RELAY_AFTER: Duration = Duration::from_secs(2);
 
 /// The byte that a relaying node puts in front of an answer that it passes back. An answer without
 /// it means that the request or its answer is lost.
@@ -32,13 +32,13 @@ pub(super) const ANSWERED: u8 = 1;
 
 /// The running nodes to which this shard has no link, and the relay routes to them.
 #[derive(Debug, Default)]
-pub(super) struct Detours {
+pub(super) struct RelayRoutes {
     missed_since: BTreeMap<NodeId, Time>,
     /// The route to each node without a direct link: a neighbour first, and the node itself last.
     ways: BTreeMap<NodeId, Vec<NodeId>>,
 }
 
-impl Detours {
+impl RelayRoutes {
     #[inline(always)]
     pub fn leads_to(&self, node: NodeId) -> bool {
         self.ways.contains_key(&node)
@@ -48,15 +48,15 @@ impl Detours {
 impl Peers {
     /// Recomputes the relay routes. Returns the nodes whose routes have changed, since requests
     /// that are on their way to them may be lost.
-    pub(crate) fn plan_detours(&mut self, overview: &Overview, now: Time) -> BTreeSet<NodeId> {
+    pub(crate) fn plan_relay_routes(&mut self, overview: &Overview, now: Time) -> BTreeSet<NodeId> {
         let working = self.up.iter().filter(|(_, link)| self.links[*link].works(now));
         let neighbours = BTreeSet::from_iter(working.map(|(place, _)| place.node));
-        let before = std::mem::take(&mut self.detours);
-        let Detours { missed_since, ways } = &mut self.detours;
+        let before = std::mem::take(&mut self.relay_routes);
+        let RelayRoutes { missed_since, ways } = &mut self.relay_routes;
         for &node in overview.running.difference(&neighbours) {
             let since = before.missed_since.get(&node).copied().unwrap_or(now);
             missed_since.insert(node, since);
-            if now.since(since) >= DETOUR_AFTER {
+            if now.since(since) >= RELAY_AFTER {
                 ways.extend(overview.way(&neighbours, node).map(|way| (node, way)));
             }
         }
@@ -66,29 +66,29 @@ impl Peers {
 
     /// Whether requests about groups can be sent to a node, directly or by a relay route.
     pub(crate) fn reaches(&self, node: NodeId) -> bool {
-        self.is_up(node) || self.detours.leads_to(node)
+        self.is_up(node) || self.relay_routes.leads_to(node)
     }
 
     /// All nodes to which requests can be sent, directly or by a relay route.
     pub(crate) fn nodes_reached(&self) -> BTreeSet<NodeId> {
-        self.nodes_up().chain(self.detours.ways.keys().copied()).collect()
+        self.nodes_up().chain(self.relay_routes.ways.keys().copied()).collect()
     }
 
     /// Sends a request along the relay route to a node. Returns whether it was sent.
     #[cold]
-    pub(super) fn ask_by_detour(
+    pub(super) fn ask_by_relay(
         &mut self,
         to: NodeId,
         group: RaftGroupId,
         asked: Asked,
         request: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice>,
+        buffers: Vec<ResponseSlice>,
     ) -> bool {
-        let way = &self.detours.ways[&to];
+        let way = &self.relay_routes.ways[&to];
         let route = Route { group, origin: self.hello.node, onward: way[1..].to_vec() };
         let (place, asked) = (self.place_of(way[0], group), Box::new(asked));
         let wrapper = Request::Relay { route, request: &[] };
-        self.ask_with(place, Asked::Detoured { to, asked }, &wrapper, request, pages)
+        self.ask_with(place, Asked::ByRelay { to, asked }, &wrapper, request, buffers)
     }
 
     /// Passes a relayed request on, or handles it if it is meant for this node.
@@ -111,11 +111,11 @@ impl Peers {
         let (next, group) = (route.onward.remove(0), route.group);
         let asked = Asked::Relayed { reply, is_last: route.onward.is_empty() };
         let wrapper = Request::Relay { route, request: &[] };
-        let pages = vec![ResponseSlice::Bytes(request.clone())];
+        let buffers = vec![ResponseSlice::Bytes(request.clone())];
         // A request is only forwarded over a link that works. If it got stuck in a silent link, its
         // missing answer would also block the working link by which it has come.
         if !self.hears(next, group, now)
-            || !self.ask_with(self.place_of(next, group), asked, &wrapper, |_| {}, pages)
+            || !self.ask_with(self.place_of(next, group), asked, &wrapper, |_| {}, buffers)
         {
             self.answer(reply, |_| {});
         }

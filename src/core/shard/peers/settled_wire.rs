@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::dense::jobs::copy::Parcel;
+use crate::dense::jobs::copy::BatchRange;
 use crate::journal::format::checksum;
 use crate::shard::peers::fields::{NotUnderstood, PeerFields};
 use crate::shard::peers::kinds::RequestKind;
@@ -44,7 +44,7 @@ pub enum SettledAnswer {
     /// answering replica holds of the first `done` ranges, and of the following range up to the
     /// offset `next`.
     Records {
-        parcels: Vec<Parcel>,
+        batch_ranges: Vec<BatchRange>,
         done: u32,
         next: Offset,
     },
@@ -90,11 +90,13 @@ impl SettledAnswer {
         let start = out.len();
         match self {
             SettledAnswer::Nothing => return,
-            SettledAnswer::Records { parcels, done, next } => {
+            SettledAnswer::Records { batch_ranges, done, next } => {
                 out.push(RequestKind::Records as u8);
                 out.extend(done.to_le_bytes());
                 out.extend(next.0.to_le_bytes());
-                for Parcel { key, offsets, max_timestamp, purged, dropped, batches } in parcels {
+                for BatchRange { key, offsets, max_timestamp, purged, dropped, batches } in
+                    batch_ranges
+                {
                     let (start, end) = (offsets.start.0, offsets.end.0);
                     put(out, *key, &[start, end, *max_timestamp, purged.0, dropped.0]);
                     out.extend((batches.len() as u32).to_le_bytes());
@@ -123,7 +125,7 @@ impl SettledAnswer {
         match RequestKind::from_number(reader.u8()?) {
             Some(RequestKind::Records) => {
                 let (done, next) = (reader.u32()?, Offset(reader.i64()?));
-                Ok(SettledAnswer::Records { parcels: items(reader, parcel)?, done, next })
+                Ok(SettledAnswer::Records { batch_ranges: items(reader, batch_range)?, done, next })
             }
             Some(RequestKind::Cleaned) => {
                 items(reader, |key, fields| Ok((key, Offset(fields.i64()?))))
@@ -134,7 +136,10 @@ impl SettledAnswer {
     }
 }
 
-fn parcel(key: PartitionKey, reader: &mut PeerFields<'_>) -> Result<Parcel, NotUnderstood> {
+fn batch_range(
+    key: PartitionKey,
+    reader: &mut PeerFields<'_>,
+) -> Result<BatchRange, NotUnderstood> {
     let (offsets, max_timestamp) = (offsets(reader)?, reader.i64()?);
     let purged = Offset(reader.i64()?);
     let dropped = Offset(reader.i64()?);
@@ -150,8 +155,8 @@ fn parcel(key: PartitionKey, reader: &mut PeerFields<'_>) -> Result<Parcel, NotU
         next = last + 1;
     }
     let is_whole = end == batches.len();
-    let parcel = Parcel { key, offsets, max_timestamp, purged, dropped, batches };
-    is_whole.then_some(parcel).ok_or(NotUnderstood)
+    let batch_range = BatchRange { key, offsets, max_timestamp, purged, dropped, batches };
+    is_whole.then_some(batch_range).ok_or(NotUnderstood)
 }
 
 fn offsets(reader: &mut PeerFields<'_>) -> Result<Range<Offset>, NotUnderstood> {

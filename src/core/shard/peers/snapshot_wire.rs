@@ -7,7 +7,7 @@ use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
 const REACHES: u8 = 0;
 const EMPTY: u8 = 1;
-const FILLING: u8 = 2;
+const INSTALLING: u8 = 2;
 
 const CHECKPOINT: u8 = 0;
 const JOURNAL: u8 = 1;
@@ -44,7 +44,7 @@ pub struct PartHead {
 
 /// A member's progress in installing a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Filled {
+pub struct InstallProgress {
     pub offer: Offer,
     /// How many bytes of the snapshot's checkpoint the member has.
     pub checkpoint: u64,
@@ -65,41 +65,41 @@ pub struct Reach {
 
 /// The state of a member's replica of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum ReplicaStatus {
     /// The member doesn't have the group.
     Absent,
     /// The member has a journal, and takes part in the group.
     Reaches(Reach),
     /// The member has discarded its journal, or is about to, and waits for a snapshot. It has
-    /// acknowledged nothing in a later term than `term`. `given_up` is the last discarded entry
+    /// acknowledged nothing in a later term than `term`. `discarded` is the last discarded entry
     /// that other members may rely on it to have, if that is known.
-    Empty { term: Term, given_up: Option<LogIndex> },
+    Empty { term: Term, discarded: Option<LogIndex> },
     /// The member is installing a snapshot.
-    Filling(Filled),
+    Installing(InstallProgress),
 }
 
-impl Standing {
+impl ReplicaStatus {
     /// Appends the replica's state to a message.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Standing::Absent => {}
-            Standing::Reaches(reach) => {
+            ReplicaStatus::Absent => {}
+            ReplicaStatus::Reaches(reach) => {
                 out.push(REACHES);
                 put_chain(&reach.last, out);
                 put_chain(&reach.applied, out);
             }
-            Standing::Empty { term, given_up } => {
+            ReplicaStatus::Empty { term, discarded } => {
                 out.push(EMPTY);
                 out.extend(term.0.to_le_bytes());
                 // 0 stands for `None`, because there is no entry 0.
-                out.extend(given_up.unwrap_or_default().0.to_le_bytes());
+                out.extend(discarded.unwrap_or_default().0.to_le_bytes());
             }
-            Standing::Filling(filled) => {
-                out.push(FILLING);
-                filled.offer.encode(out);
-                out.extend(filled.checkpoint.to_le_bytes());
-                put_chain(&filled.last, out);
-                out.extend(filled.flushed.0.to_le_bytes());
+            ReplicaStatus::Installing(progress) => {
+                out.push(INSTALLING);
+                progress.offer.encode(out);
+                out.extend(progress.checkpoint.to_le_bytes());
+                put_chain(&progress.last, out);
+                out.extend(progress.flushed.0.to_le_bytes());
             }
         }
     }
@@ -108,18 +108,19 @@ impl Standing {
     ///
     /// # Errors
     /// If it is invalid.
-    pub fn decode(bytes: &[u8]) -> Result<Standing, NotUnderstood> {
-        let Some((kind, rest)) = bytes.split_first() else { return Ok(Standing::Absent) };
+    pub fn decode(bytes: &[u8]) -> Result<ReplicaStatus, NotUnderstood> {
+        let Some((kind, rest)) = bytes.split_first() else { return Ok(ReplicaStatus::Absent) };
         let mut reader = Fields::new(rest);
         Ok(match *kind {
-            REACHES => {
-                Standing::Reaches(Reach { last: chain(&mut reader)?, applied: chain(&mut reader)? })
-            }
-            EMPTY => Standing::Empty {
+            REACHES => ReplicaStatus::Reaches(Reach {
+                last: chain(&mut reader)?,
+                applied: chain(&mut reader)?,
+            }),
+            EMPTY => ReplicaStatus::Empty {
                 term: Term(reader.u64()?),
-                given_up: Some(LogIndex(reader.u64()?)).filter(|index| index.0 > 0),
+                discarded: Some(LogIndex(reader.u64()?)).filter(|index| index.0 > 0),
             },
-            FILLING => Standing::Filling(Filled {
+            INSTALLING => ReplicaStatus::Installing(InstallProgress {
                 offer: Offer::decode(&mut reader)?,
                 checkpoint: reader.u64()?,
                 last: chain(&mut reader)?,
@@ -206,25 +207,26 @@ mod tests {
     }
 
     #[test]
-    fn standings_come_back_as_they_were() {
+    fn statuses_come_back_as_they_were() {
         let (start, term) = (Position(4096), Term(7));
         let offer = Offer { start, until: entry(9), checkpoint_bytes: 1 << 33, term };
-        let filled = Filled { offer, checkpoint: 77, last: entry(5), flushed: Position(8192) };
-        for standing in [
-            Standing::Absent,
-            Standing::Reaches(Reach { last: entry(8), applied: entry(6) }),
-            Standing::Empty { term, given_up: None },
-            Standing::Empty { term, given_up: Some(LogIndex(5)) },
-            Standing::Filling(filled),
+        let progress =
+            InstallProgress { offer, checkpoint: 77, last: entry(5), flushed: Position(8192) };
+        for status in [
+            ReplicaStatus::Absent,
+            ReplicaStatus::Reaches(Reach { last: entry(8), applied: entry(6) }),
+            ReplicaStatus::Empty { term, discarded: None },
+            ReplicaStatus::Empty { term, discarded: Some(LogIndex(5)) },
+            ReplicaStatus::Installing(progress),
         ] {
-            let mut bytes = encoded(|out| standing.encode(out));
-            assert_eq!(Standing::decode(&bytes), Ok(standing));
+            let mut bytes = encoded(|out| status.encode(out));
+            assert_eq!(ReplicaStatus::decode(&bytes), Ok(status));
             if bytes.len() > 1 {
                 bytes.pop();
-                assert_eq!(Standing::decode(&bytes), Err(NotUnderstood));
+                assert_eq!(ReplicaStatus::decode(&bytes), Err(NotUnderstood));
             }
         }
-        assert_eq!(Standing::decode(&[9]), Err(NotUnderstood));
+        assert_eq!(ReplicaStatus::decode(&[9]), Err(NotUnderstood));
     }
 
     #[test]

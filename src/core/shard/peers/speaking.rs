@@ -1,16 +1,16 @@
 //! Requests and answers that this shard sends to shards of other nodes.
 
 use crate::shard::boundary::ages::Spared;
-use crate::shard::boundary::news::CatalogMark;
+use crate::shard::boundary::gossip::CatalogMark;
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::LogRequest;
 use crate::shard::peers::Peers;
+use crate::shard::peers::gossip_wire::Gossip;
 use crate::shard::peers::link::{Asked, RemoteShard};
-use crate::shard::peers::news_wire::News;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::SettledQuestion;
-use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
+use crate::shard::peers::snapshot_wire::{Offer, PartHead, ReplicaStatus};
 use crate::shard::peers::wire::Request;
 use hutong_protocol::limits::PEER_ANSWERS_HELD_MAX;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId, shard_of_group};
@@ -28,11 +28,11 @@ impl Peers {
         group: RaftGroupId,
         at_once: bool,
         message: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice>,
+        buffers: Vec<ResponseSlice>,
     ) -> bool {
         // `message` is left empty here. The closure appends it to the request, which saves a copy.
         let request = Request::Raft { group, at_once, message: &[] };
-        self.ask_member_with(to, group, Asked::Raft { group }, &request, message, pages)
+        self.ask_member_with(to, group, Asked::Raft { group }, &request, message, buffers)
     }
 
     /// Queues a Raft message that isn't urgent. Like an answer, it is held back until something
@@ -97,7 +97,7 @@ impl Peers {
         question: &[u8],
     ) -> bool {
         let (place, asked) = (self.place_of(to, group), Asked::Losses { number });
-        !self.detours.leads_to(to) && self.ask(place, asked, &Request::Losses { question })
+        !self.relay_routes.leads_to(to) && self.ask(place, asked, &Request::Losses { question })
     }
 
     /// Asks the leader of a group for the replication progress of its members. The answer comes
@@ -106,7 +106,7 @@ impl Peers {
         // The request isn't relayed, since the protocol version of a node without a direct link is
         // unknown, and may be too old for it.
         let (place, asked) = (self.place_of(to, group), Asked::Quorum { request });
-        !self.detours.leads_to(to) && self.ask(place, asked, &Request::Quorum { group })
+        !self.relay_routes.leads_to(to) && self.ask(place, asked, &Request::Quorum { group })
     }
 
     /// Tells all connected nodes that this one leads a group.
@@ -139,8 +139,12 @@ impl Peers {
     }
 
     /// Sends gossip to shard 0 of a node.
-    pub(crate) fn tell_news(&mut self, to: NodeId, news: News) {
-        self.ask(self.place_of(to, CATALOG_GROUP), Asked::Nothing, &Request::News(Box::new(news)));
+    pub(crate) fn tell_gossip(&mut self, to: NodeId, gossip: Gossip) {
+        self.ask(
+            self.place_of(to, CATALOG_GROUP),
+            Asked::Nothing,
+            &Request::Gossip(Box::new(gossip)),
+        );
     }
 
     /// Asks a node where its journal of group 0 ends. The answer comes with `round`.
@@ -162,8 +166,8 @@ impl Peers {
 
     /// Tells another member of a group that this node can't write to its disk now, because it
     /// `is_full` or too slow.
-    pub(crate) fn tell_unfit(&mut self, to: NodeId, group: RaftGroupId, is_full: bool) {
-        let request = Request::Unfit { group, is_full };
+    pub(crate) fn tell_bad_disk(&mut self, to: NodeId, group: RaftGroupId, is_full: bool) {
+        let request = Request::BadDisk { group, is_full };
         self.ask_member(to, group, Asked::Nothing, &request);
     }
 
@@ -186,10 +190,10 @@ impl Peers {
         group: RaftGroupId,
         number: u64,
         request: &LogRequest,
-        may_detour: bool,
+        may_relay: bool,
     ) -> bool {
         let (asked, head) = (Asked::Schemas { number }, Request::Schemas { group, request: &[] });
-        (may_detour || !self.detours.leads_to(to))
+        (may_relay || !self.relay_routes.leads_to(to))
             && self.ask_member_with(to, group, asked, &head, |out| request.encode(out), Vec::new())
     }
 
@@ -242,13 +246,13 @@ impl Peers {
     }
 
     /// Tells the leader of a group the state of this node's replica. Returns whether that was sent.
-    pub(crate) fn tell_standing(
+    pub(crate) fn tell_status(
         &mut self,
         to: NodeId,
         group: RaftGroupId,
-        standing: Standing,
+        status: ReplicaStatus,
     ) -> bool {
-        self.ask_member(to, group, Asked::Nothing, &Request::Standing { group, standing })
+        self.ask_member(to, group, Asked::Nothing, &Request::Status { group, status })
     }
 
     /// Answers a request. Each write wakes up the other side, so an answer that isn't urgent is
@@ -287,16 +291,16 @@ impl Peers {
         asked: Asked,
         request: &Request<'_>,
         rest: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice>,
+        buffers: Vec<ResponseSlice>,
     ) -> bool {
-        if !self.detours.leads_to(to) {
-            return self.ask_with(self.place_of(to, group), asked, request, rest, pages);
+        if !self.relay_routes.leads_to(to) {
+            return self.ask_with(self.place_of(to, group), asked, request, rest, buffers);
         }
         let whole = |out: &mut Vec<u8>| {
             request.encode(out);
             rest(out);
         };
-        self.ask_by_detour(to, group, asked, whole, pages)
+        self.ask_by_relay(to, group, asked, whole, buffers)
     }
 
     /// Sends a request. Returns whether it was sent: the shard must be connected, have room for the
@@ -305,7 +309,7 @@ impl Peers {
         self.ask_with(place, asked, request, |_| {}, Vec::new())
     }
 
-    /// Sends a request whose last bytes are given separately: `rest` appends bytes, and `pages`
+    /// Sends a request whose last bytes are given separately: `rest` appends bytes, and `buffers`
     /// follow without being copied. Returns whether the request was sent.
     pub(super) fn ask_with(
         &mut self,
@@ -313,7 +317,7 @@ impl Peers {
         asked: Asked,
         request: &Request<'_>,
         rest: impl FnOnce(&mut Vec<u8>),
-        pages: Vec<ResponseSlice>,
+        buffers: Vec<ResponseSlice>,
     ) -> bool {
         let Some(connection) = self.up.get(&place) else { return false };
         let link = self.links.get_mut(connection).expect("what is up is there");
@@ -325,7 +329,7 @@ impl Peers {
             request.encode(out);
             rest(out);
         };
-        link.ask(asked, payload, pages)
+        link.ask(asked, payload, buffers)
     }
 
     /// The shard of a node that runs a group, or would run it.

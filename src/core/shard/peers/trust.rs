@@ -2,9 +2,9 @@
 //! `clients/access/gate` decides which connections have it.
 
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::hello::{self, Refusal, VISITOR};
+use crate::shard::peers::admin_call::{self, AdminCall};
+use crate::shard::peers::hello::{self, ADMIN_CLIENT, Refusal};
 use crate::shard::peers::kinds::RequestKind;
-use crate::shard::peers::visit::{self, Visit};
 use crate::shard::peers::wire::Request;
 use crate::shard::peers::{PeerEvent, Peers};
 use hutong_protocol::model::ids::ConnectionId;
@@ -37,16 +37,18 @@ impl Trust {
     /// error message for the sender.
     fn denies(self, request: &Request<'_>) -> Option<(String, String)> {
         let operation = match (request, request.kind()) {
-            (Request::Hello(hello), _) if hello.node != VISITOR => {
+            (Request::Hello(hello), _) if hello.node != ADMIN_CLIENT => {
                 let why = "a node must come to the nodes' listener with a certificate of their \
                            CA: start it with --peer-certificate, --peer-key and --peer-ca";
                 return (!self.as_node)
                     .then(|| (format!("act as node {}", hello.node), why.into()));
             }
-            (Request::Hello(_) | Request::Visit(Visit::Loads), _)
+            (Request::Hello(_) | Request::AdminCall(AdminCall::Loads), _)
             | (_, Some(RequestKind::Layout)) => Operation::Describe,
             (
-                Request::Visit(Visit::Change(_) | Visit::Raise { .. } | Visit::LostTopics { .. }),
+                Request::AdminCall(
+                    AdminCall::Change(_) | AdminCall::Raise { .. } | AdminCall::LostTopics { .. },
+                ),
                 _,
             ) => Operation::Alter,
             _ => Operation::ClusterAction,
@@ -78,8 +80,8 @@ impl Peers {
                 let refusal = Err(Refusal { speaks: self.hello.version, ..why.clone().into() });
                 self.answer(reply, |out| hello::put_hello_answer(&refusal, out));
             }
-            Request::Visit(_) => {
-                self.answer(reply, |out| visit::put_answer(&Err(why.clone()), out))
+            Request::AdminCall(_) => {
+                self.answer(reply, |out| admin_call::put_answer(&Err(why.clone()), out))
             }
             _ => {}
         }

@@ -7,15 +7,15 @@
 use crate::metadata::Layout;
 use crate::replica::Members;
 use crate::shard::boundary::ages::Spared;
-use crate::shard::boundary::news::{CatalogMark, MembersTold};
+use crate::shard::boundary::gossip::{CatalogMark, MembersTold};
+use crate::shard::peers::admin_call::{self, AdminCall};
 use crate::shard::peers::fields::{PeerFields, PeerReads, nodes, put_nodes, put_text};
+use crate::shard::peers::gossip_wire::{self, Gossip};
 use crate::shard::peers::hello::{Hello, Refusal};
 use crate::shard::peers::kinds::RequestKind;
-use crate::shard::peers::news_wire::{self, News};
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion, last_place};
 use crate::shard::peers::settled_wire::SettledQuestion;
-use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
-use crate::shard::peers::visit::{self, Visit};
+use crate::shard::peers::snapshot_wire::{Offer, PartHead, ReplicaStatus};
 use hutong_protocol::model::ids::{FirstKey, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::release::FeatureLevel;
@@ -33,7 +33,7 @@ const MAGIC: &[u8; 8] = b"HUTONG\x7f\xff";
 pub enum Request<'a> {
     Hello(Hello),
     /// A request from an admin client, which isn't a node of the cluster.
-    Visit(Visit),
+    AdminCall(AdminCall),
     /// A Raft message for a group, in the format of `replica/wire`, followed by its entries.
     Raft {
         group: RaftGroupId,
@@ -90,12 +90,12 @@ pub enum Request<'a> {
     },
     /// The status of the sender's replica, sent unasked if its leader has been silent for a long
     /// time.
-    Standing {
+    Status {
         group: RaftGroupId,
-        standing: Standing,
+        status: ReplicaStatus,
     },
     /// The sender can't write to its disk for a group, so it must not become the leader.
-    Unfit {
+    BadDisk {
         group: RaftGroupId,
         /// Whether the disk is full, or will be soon. Otherwise it hangs or is too slow.
         is_full: bool,
@@ -107,7 +107,7 @@ pub enum Request<'a> {
     /// The restored partitions that the sender's time-based retention skips for a while.
     Spared(Spared),
     /// Gossip about the sender, or about a third node that the receiver doesn't reach.
-    News(Box<News>),
+    Gossip(Box<Gossip>),
     /// The version of the sender's catalog.
     Catalog(CatalogMark),
     /// A request about a group, on its way around a failed link.
@@ -201,7 +201,7 @@ impl Request<'_> {
     /// The kind of the request. `None` for a hello or a tool's request.
     pub fn kind(&self) -> Option<RequestKind> {
         Some(match self {
-            Request::Hello(_) | Request::Visit(_) => return None,
+            Request::Hello(_) | Request::AdminCall(_) => return None,
             Request::Raft { .. } => RequestKind::Raft,
             Request::Leads { .. } => RequestKind::Leads,
             Request::Propose { .. } => RequestKind::Propose,
@@ -214,12 +214,12 @@ impl Request<'_> {
             Request::Refuse(_) => RequestKind::Refuse,
             Request::Offer { .. } => RequestKind::Offer,
             Request::Part { .. } => RequestKind::Part,
-            Request::Standing { .. } => RequestKind::Standing,
-            Request::Unfit { .. } => RequestKind::Unfit,
+            Request::Status { .. } => RequestKind::Status,
+            Request::BadDisk { .. } => RequestKind::BadDisk,
             Request::Leaves => RequestKind::Leaves,
             Request::Clock(_) => RequestKind::Clock,
             Request::Spared(_) => RequestKind::Spared,
-            Request::News(_) => RequestKind::News,
+            Request::Gossip(_) => RequestKind::Gossip,
             Request::Catalog(_) => RequestKind::Catalog,
             Request::Relay { .. } => RequestKind::Relay,
             Request::Probe(_) => RequestKind::Probe,
@@ -249,7 +249,7 @@ impl Request<'_> {
                 out.extend(MAGIC);
                 hello.encode(out);
             }
-            Request::Visit(visit) => out.extend(visit.encode()),
+            Request::AdminCall(call) => out.extend(call.encode()),
             Request::Raft { group, at_once, message } => {
                 out.extend(group.0.to_le_bytes());
                 out.push((*at_once).into());
@@ -268,7 +268,7 @@ impl Request<'_> {
             | Request::Members { group }
             | Request::Quorum { group }
             | Request::Damaged { group } => out.extend(group.0.to_le_bytes()),
-            Request::Unfit { group, is_full } => {
+            Request::BadDisk { group, is_full } => {
                 out.extend(group.0.to_le_bytes());
                 out.push((*is_full).into());
             }
@@ -288,8 +288,8 @@ impl Request<'_> {
                 out.extend(last_key.0.to_le_bytes());
                 out.extend(left_ms.to_le_bytes());
             }
-            Request::News(news) => news.encode(out),
-            Request::Catalog(mark) => news_wire::put_mark(*mark, out),
+            Request::Gossip(gossip) => gossip.encode(out),
+            Request::Catalog(mark) => gossip_wire::put_mark(*mark, out),
             Request::Refuse(refusal) => refusal.encode(out),
             Request::Offer { group, offer } => {
                 out.extend(group.0.to_le_bytes());
@@ -300,9 +300,9 @@ impl Request<'_> {
                 head.encode(out);
                 out.extend(*bytes);
             }
-            Request::Standing { group, standing } => {
+            Request::Status { group, status } => {
                 out.extend(group.0.to_le_bytes());
-                standing.encode(out);
+                status.encode(out);
             }
             Request::Mark { level } => out.extend(level.0.to_le_bytes()),
             Request::Journal(question) => question.encode(out),
@@ -326,8 +326,8 @@ impl Request<'_> {
         if let Some(hello) = payload.strip_prefix(MAGIC) {
             return Ok(Request::Hello(Hello::decode(hello)?));
         }
-        if payload.starts_with(visit::MAGIC) {
-            return Ok(Request::Visit(Visit::decode(payload)?));
+        if payload.starts_with(admin_call::MAGIC) {
+            return Ok(Request::AdminCall(AdminCall::decode(payload)?));
         }
         let (number, rest) = payload.split_first().ok_or(NotUnderstood)?;
         let kind = RequestKind::from_number(*number).ok_or(NotUnderstood)?;
@@ -358,12 +358,12 @@ impl Request<'_> {
                 let (group, head) = (reader.group()?, PartHead::decode(&mut reader)?);
                 Request::Part { group, head, bytes: reader.rest }
             }
-            RequestKind::Standing => Request::Standing {
+            RequestKind::Status => Request::Status {
                 group: reader.group()?,
-                standing: Standing::decode(reader.rest)?,
+                status: ReplicaStatus::decode(reader.rest)?,
             },
-            RequestKind::Unfit => {
-                Request::Unfit { group: reader.group()?, is_full: reader.u8()? != 0 }
+            RequestKind::BadDisk => {
+                Request::BadDisk { group: reader.group()?, is_full: reader.u8()? != 0 }
             }
             RequestKind::Leaves => Request::Leaves,
             RequestKind::Spared => Request::Spared(Spared {
@@ -371,8 +371,8 @@ impl Request<'_> {
                 left_ms: reader.u64()? as i64,
             }),
             RequestKind::Clock => Request::Clock(Wallclock(reader.u64()? as i64)),
-            RequestKind::News => Request::News(Box::new(News::decode(&mut reader)?)),
-            RequestKind::Catalog => Request::Catalog(news_wire::mark(&mut reader)?),
+            RequestKind::Gossip => Request::Gossip(Box::new(Gossip::decode(&mut reader)?)),
+            RequestKind::Catalog => Request::Catalog(gossip_wire::mark(&mut reader)?),
             RequestKind::Relay => {
                 Request::Relay { route: Route::decode(&mut reader)?, request: reader.rest }
             }

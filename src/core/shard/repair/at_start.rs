@@ -137,7 +137,7 @@ pub enum Repaired {
     Trimmed,
     /// The other node was the last voter to report that it has no copy of the damaged last entries,
     /// so they are truncated now.
-    CutOff,
+    Truncated,
 }
 
 /// A file of the group that is repaired.
@@ -210,7 +210,7 @@ impl DamageAtStart {
         bytes: &[u8],
         write: &mut Write<'_>,
     ) -> Result<(), String> {
-        let (entry, before) = (Entry::of_page(bytes, position), self.last().end);
+        let (entry, before) = (Entry::of_buffer(bytes, position), self.last().end);
         let (index, term) = (entry.header.index, entry.header.term);
         let rules_out = |later: &Later| {
             entry.end() > later.position || index >= later.index || term > later.term
@@ -317,7 +317,7 @@ impl DamageAtStart {
         }
         for at in (first..last).rev() {
             let Some((position, bytes)) = self.ask_behind(at, other)? else { continue };
-            let there = Entry::of_page(&bytes, position);
+            let there = Entry::of_buffer(&bytes, position);
             let here = self.believed[at + 1];
             if there.crc == here.crc {
                 return Ok(None);

@@ -6,8 +6,8 @@
 //! repair changes those.
 
 use crate::journal::Journal;
+use crate::journal::buffer::Buffer;
 use crate::journal::format::EntryHead;
-use crate::journal::page::Page;
 use crate::journal::reader::{Behind, scan};
 use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::replication::RaftGroup;
@@ -32,7 +32,7 @@ pub(crate) enum Scanned {
     Read { position: Position, bytes: usize },
     /// The intact entries that follow, from the front of the buffer to `end`. Each continues the
     /// checksum chain.
-    Entries { page: Page, heads: Vec<EntryHead>, end: Position },
+    Entries { buffer: Buffer, heads: Vec<EntryHead>, end: Position },
     /// An entry should follow, but there is no intact one.
     Bad {
         /// Where the damaged entry ends, according to its own header.
@@ -75,16 +75,16 @@ impl EntryScan {
         &mut self,
         own: &RaftGroup,
         limit: Position,
-        page: Option<Page>,
+        buffer: Option<Buffer>,
     ) -> Scanned {
         let (journal, start) = (&own.log.journal, self.reading);
-        let scanned = self.on_read(journal, limit, page);
-        let Scanned::Entries { page, mut heads, .. } = scanned else { return scanned };
-        let stale = heads.iter().position(|head| own.judge().is_stale(head, page.bytes(), start));
+        let scanned = self.on_read(journal, limit, buffer);
+        let Scanned::Entries { buffer, mut heads, .. } = scanned else { return scanned };
+        let stale = heads.iter().position(|head| own.judge().is_stale(head, buffer.bytes(), start));
         let first = heads[0];
         heads.truncate(stale.unwrap_or(heads.len()));
         match heads.last().map(EntryHead::end) {
-            Some(end) => Scanned::Entries { page, heads, end },
+            Some(end) => Scanned::Entries { buffer, heads, end },
             None => self.not_here(journal, limit, Some(first)),
         }
     }
@@ -94,9 +94,9 @@ impl EntryScan {
         &mut self,
         journal: &Journal,
         limit: Position,
-        page: Option<Page>,
+        buffer: Option<Buffer>,
     ) -> Scanned {
-        let Some(page) = page else {
+        let Some(buffer) = buffer else {
             if self.careful {
                 return self.not_here(journal, limit, None);
             }
@@ -105,16 +105,17 @@ impl EntryScan {
             return self.read(journal, limit);
         };
         let (mut heads, mut previous_crc) = (Vec::new(), self.place.previous_crc);
-        let (end, behind) = scan(page.bytes(), self.reading, self.until(journal, limit), |head| {
-            let before = previous_crc.replace(head.crc);
-            let follows = before.is_none_or(|crc| crc == head.header.previous_crc);
-            if follows {
-                heads.push(*head);
-            }
-            follows
-        });
+        let (end, behind) =
+            scan(buffer.bytes(), self.reading, self.until(journal, limit), |head| {
+                let before = previous_crc.replace(head.crc);
+                let follows = before.is_none_or(|crc| crc == head.header.previous_crc);
+                if follows {
+                    heads.push(*head);
+                }
+                follows
+            });
         match behind {
-            _ if !heads.is_empty() => Scanned::Entries { page, heads, end },
+            _ if !heads.is_empty() => Scanned::Entries { buffer, heads, end },
             Behind::More(bytes) if bytes > self.bytes => {
                 self.bytes = bytes;
                 self.read(journal, limit)

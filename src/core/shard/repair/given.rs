@@ -12,12 +12,12 @@ use bytes::Bytes;
 use super::entry_scan::{EntryScan, Scanned};
 use super::replace::check;
 use super::{FetchedEntry, Reading, Repair, Repairs, State, limit};
+use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
-use crate::journal::page::Page;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::{JournalPlace, put_damaged};
+use crate::shard::replication::checksum_chain::Authenticity;
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
-use crate::shard::replication::lineage::Authenticity;
 use hutong_protocol::limits::{DAMAGED_PLACES_TOLD_MAX, ENTRY_ALIGN_BYTES, REPAIRS_IN_FLIGHT_MAX};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
@@ -26,7 +26,7 @@ impl FetchedEntry {
     /// Whether this entry may replace the damaged one: it is known to be committed, or the bytes
     /// read from its place (`there`) name its checksum.
     pub(super) fn is_proven_by(&self, there: Option<&[u8]>) -> bool {
-        let crc = Entry::of_page(&self.bytes, self.position).crc;
+        let crc = Entry::of_buffer(&self.bytes, self.position).crc;
         let head = there.and_then(|bytes| EntryHead::read(bytes, self.position));
         self.unproven.is_none() || head.is_some_and(|head| head.crc == crc)
     }
@@ -79,7 +79,7 @@ impl Repair<'_> {
         }
         if let Ok(head) = check(own, at, damage.previous_crc, &entry) {
             let position = head.header.position;
-            let is_known = own.judge().verdict(&head, &entry, position) == Authenticity::Genuine;
+            let is_known = own.judge().verdict(&head, &entry, position) == Authenticity::Verified;
             let came = FetchedEntry {
                 position,
                 bytes: entry,
@@ -96,7 +96,7 @@ impl Repair<'_> {
         let own = self.groups.at_mut(index);
         let group = own.log.id;
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
-        let entry = Entry::of_page(&came.bytes, came.position);
+        let entry = Entry::of_buffer(&came.bytes, came.position);
         let place = JournalPlace { group, at: entry.end(), previous_crc: Some(entry.crc) };
         damage.state = State::Proving { came };
         let mut scan = EntryScan::new(place, ENTRY_ALIGN_BYTES);
@@ -104,10 +104,15 @@ impl Repair<'_> {
         self.on_scanned_behind(index, at, scan, scanned);
     }
 
-    pub(super) fn on_behind_read(&mut self, mut scan: EntryScan, at: Position, page: Option<Page>) {
+    pub(super) fn on_behind_read(
+        &mut self,
+        mut scan: EntryScan,
+        at: Position,
+        buffer: Option<Buffer>,
+    ) {
         let Some(index) = self.groups.index(scan.place.group) else { return };
         let own = self.groups.at_mut(index);
-        let scanned = scan.on_judged_read(own, limit(own), page);
+        let scanned = scan.on_judged_read(own, limit(own), buffer);
         self.on_scanned_behind(index, at, scan, scanned);
     }
 

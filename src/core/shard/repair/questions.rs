@@ -2,7 +2,7 @@
 
 use super::entry_scan::{EntryScan, Scanned};
 use super::{FoundBy, Reading, Repair, limit};
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::{
     EntrySum, JournalPlace, JournalQuestion, NoSums, NotHeld, Sums, put_held, put_sums,
@@ -94,11 +94,11 @@ impl Repair<'_> {
         });
     }
 
-    /// Handles a finished read for a peer's query. `page` is `None` if the disk failed.
+    /// Handles a finished read for a peer's query. `buffer` is `None` if the disk failed.
     pub(super) fn on_question_read(
         &mut self,
         mut scan: EntryScan,
-        page: Option<Page>,
+        buffer: Option<Buffer>,
         reply: ReplyTo,
         wanted: Wanted,
     ) {
@@ -109,8 +109,8 @@ impl Repair<'_> {
         let scanned = match wanted {
             // The asking node checks a possibly uncommitted entry against its own journal. This
             // node can't check whether the entry is stale, since its Raft may not be running.
-            Wanted::Held => scan.on_read(&own.log.journal, wanted.limit(own), page),
-            _ => scan.on_judged_read(own, wanted.limit(own), page),
+            Wanted::Held => scan.on_read(&own.log.journal, wanted.limit(own), buffer),
+            _ => scan.on_judged_read(own, wanted.limit(own), buffer),
         };
         self.answer_question(scan, scanned, reply, wanted);
     }
@@ -131,8 +131,8 @@ impl Repair<'_> {
         }
         if wanted != Wanted::Sums {
             return self.peers.answer(reply, |out| {
-                let Scanned::Entries { page, heads, .. } = &scanned else { return };
-                let entry = &page.bytes()[..heads[0].entry_bytes()];
+                let Scanned::Entries { buffer, heads, .. } = &scanned else { return };
+                let entry = &buffer.bytes()[..heads[0].entry_bytes()];
                 match wanted {
                     Wanted::Held => put_held(Ok(entry), out),
                     Wanted::Entry | Wanted::Led(_) | Wanted::Sums => out.extend(entry),

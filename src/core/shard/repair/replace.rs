@@ -9,8 +9,8 @@ use super::{
     ANSWER_TIMEOUT, Damage, FetchedEntry, FoundBy, Outcome, PAUSE_MAX, PAUSE_MIN, Reading, Repair,
     Repairs, State, WHOLE_PAUSE, limit,
 };
+use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
-use crate::journal::page::Page;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::replication::RaftGroup;
@@ -364,13 +364,13 @@ impl Repair<'_> {
         &mut self,
         group: RaftGroupId,
         at: Position,
-        there: Option<Page>,
+        there: Option<Buffer>,
         now: Now,
     ) {
         let Some(index) = self.groups.index(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         let State::Comparing { came } = &damage.state else { return };
-        if there.as_ref().is_some_and(|page| page.bytes() == &came.bytes[..]) {
+        if there.as_ref().is_some_and(|buffer| buffer.bytes() == &came.bytes[..]) {
             // The entry was most likely repaired after the reader had read it. The readers that
             // wait read it again.
             damage.state = State::Whole { node: came.node, until: now.time + WHOLE_PAUSE };
@@ -378,10 +378,10 @@ impl Repair<'_> {
             return self.repairs.end(group, at, true);
         }
         let came = came.clone();
-        let head = there.as_ref().and_then(|page| EntryHead::read(page.bytes(), came.position));
-        let crc = Entry::of_page(&came.bytes, came.position).crc;
+        let head = there.as_ref().and_then(|buffer| EntryHead::read(buffer.bytes(), came.position));
+        let crc = Entry::of_buffer(&came.bytes, came.position).crc;
         damage.is_stale = head.is_some_and(|head| head.crc != crc);
-        match came.is_proven_by(there.as_ref().map(Page::bytes)) {
+        match came.is_proven_by(there.as_ref().map(Buffer::bytes)) {
             true => self.put_back(index, at, came),
             false => self.scan_behind(index, at, came),
         }
@@ -406,7 +406,7 @@ impl Repair<'_> {
             return;
         }
         let FetchedEntry { position, bytes, node, .. } = came;
-        let write = own.log.journal.repair(position, page_of(position, &bytes));
+        let write = own.log.journal.repair(position, buffer_of(position, &bytes));
         damage.state = State::Writing { write, position, node };
         self.groups.at_mut(index).log.give_out(self.outputs);
     }
@@ -436,14 +436,14 @@ impl Repair<'_> {
     }
 
     /// Passes a finished read to the repair, trace, scrub or query that has asked for it.
-    pub(crate) fn on_repair_read(&mut self, read: ReadId, page: Option<Page>, now: Now) {
+    pub(crate) fn on_repair_read(&mut self, read: ReadId, buffer: Option<Buffer>, now: Now) {
         match self.repairs.reads.remove(&read) {
-            Some(Reading::Compare { group, at }) => self.on_compared(group, at, page, now),
-            Some(Reading::Behind { scan, at }) => self.on_behind_read(scan, at, page),
-            Some(Reading::Trace { scan, id }) => self.on_trace_read(id, scan, page, now.time),
-            Some(Reading::Scrub(scan)) => self.on_scrub_read(scan, page, now),
+            Some(Reading::Compare { group, at }) => self.on_compared(group, at, buffer, now),
+            Some(Reading::Behind { scan, at }) => self.on_behind_read(scan, at, buffer),
+            Some(Reading::Trace { scan, id }) => self.on_trace_read(id, scan, buffer, now.time),
+            Some(Reading::Scrub(scan)) => self.on_scrub_read(scan, buffer, now),
             Some(Reading::Question { scan, reply, wanted }) => {
-                self.on_question_read(scan, page, reply, wanted);
+                self.on_question_read(scan, buffer, reply, wanted);
             }
             None => {}
         }
@@ -452,9 +452,9 @@ impl Repair<'_> {
 
 /// Copies an entry into a buffer for writing. The bytes after it, up to the end of its disk block,
 /// are set to zero, whatever the other node sent there.
-fn page_of(position: Position, bytes: &[u8]) -> Page {
-    let used = Entry::of_page(bytes, position).used_bytes();
-    Page::build(bytes.len(), |into| {
+fn buffer_of(position: Position, bytes: &[u8]) -> Buffer {
+    let used = Entry::of_buffer(bytes, position).used_bytes();
+    Buffer::build(bytes.len(), |into| {
         into[..used].copy_from_slice(&bytes[..used]);
         into[used..].fill(0);
     })

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::entry_scan::{EntryScan, Scanned};
 use super::{FoundBy, Reading, Repair, limit};
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
@@ -196,11 +196,11 @@ impl Repair<'_> {
     }
 
     /// Handles a finished read of the scrub.
-    pub(super) fn on_scrub_read(&mut self, mut scan: EntryScan, page: Option<Page>, now: Now) {
-        let read = page.as_ref().map_or(0, |page| page.bytes().len());
+    pub(super) fn on_scrub_read(&mut self, mut scan: EntryScan, buffer: Option<Buffer>, now: Now) {
+        let read = buffer.as_ref().map_or(0, |buffer| buffer.bytes().len());
         self.repairs.scrub.spend(read, now.time);
         let Some(own) = self.groups.get(scan.place.group) else { return };
-        let scanned = scan.on_judged_read(own, limit(own), page);
+        let scanned = scan.on_judged_read(own, limit(own), buffer);
         self.scrubbed(scan, scanned, now);
     }
 
@@ -214,8 +214,8 @@ impl Repair<'_> {
                 let read = self.repairs.read(own, position, bytes, Reading::Scrub(scan));
                 self.outputs.push_back(read);
             }
-            Scanned::Entries { page, heads, end } => {
-                let proven = own.judge().proven(&heads, page.bytes());
+            Scanned::Entries { buffer, heads, end } => {
+                let proven = own.judge().proven(&heads, buffer.bytes());
                 let earlier = if proven == 0 { self.repairs.scrub.unproven } else { None };
                 self.repairs.scrub.unproven =
                     (proven < heads.len()).then(|| earlier.unwrap_or(place));

@@ -2,7 +2,7 @@
 //! one that is known to.
 //!
 //! An entry is *verified* if it is known to belong to the log. An entry is *stale* if it was
-//! truncated, and the disk has lost the write that replaced it (`replication/lineage`). The
+//! truncated, and the disk has lost the write that replaced it (`replication/checksum_chain`). The
 //! *suspects* of a trace are the entries since the last verified one.
 //!
 //! If the chain breaks before it reaches a verified entry, either the next entry is damaged, or the
@@ -20,11 +20,11 @@ use super::replace::check;
 use super::{
     ANSWER_TIMEOUT, FetchedEntry, FoundBy, Outcome, PAUSE_MIN, Reading, Repair, Repairs, limit,
 };
+use crate::journal::buffer::Buffer;
 use crate::journal::format::EntryHead;
-use crate::journal::page::Page;
 use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::replication::RaftGroup;
-use crate::shard::replication::lineage::Lineage;
+use crate::shard::replication::checksum_chain::ChecksumChain;
 use hutong_protocol::limits::READ_CHUNK_BYTES;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::{Chain, Position};
@@ -56,7 +56,7 @@ pub(super) struct Trace {
     /// The entries that were read since the last one that is known to belong to the log. If they
     /// are too many, the oldest are dropped, and `earlier` keeps their terms.
     suspects: VecDeque<Suspect>,
-    earlier: Lineage,
+    earlier: ChecksumChain,
     /// The last place at which the chain broke, and the last one that was repaired.
     broken: Option<JournalPlace>,
     repaired: Option<JournalPlace>,
@@ -113,8 +113,8 @@ impl Trace {
 
     /// Moves the check of the chain of checksums past the entries that were just read. Returns
     /// whether the check is complete.
-    fn follow(&mut self, own: &mut RaftGroup, heads: &[EntryHead], page: &Page) -> bool {
-        let proven = own.judge().proven(heads, page.bytes());
+    fn follow(&mut self, own: &mut RaftGroup, heads: &[EntryHead], buffer: &Buffer) -> bool {
+        let proven = own.judge().proven(heads, buffer.bytes());
         for (count, head) in (1..).zip(heads) {
             self.suspects.push_back(Suspect { place: self.place, entry: head.chain() });
             self.place.at = own.log.journal.entry_start(head.end());
@@ -125,7 +125,7 @@ impl Trace {
                 self.earlier.note(entry.term, entry.index);
             }
             if count == proven {
-                own.lineage.adopt(std::mem::take(&mut self.earlier));
+                own.checksum_chain.adopt(std::mem::take(&mut self.earlier));
                 if head.end() > self.past {
                     return true;
                 }
@@ -157,7 +157,7 @@ impl Repairs {
             found_by,
             place,
             suspects: VecDeque::new(),
-            earlier: Lineage::default(),
+            earlier: ChecksumChain::default(),
             broken: None,
             repaired: None,
             stage: Stage::Due,
@@ -204,7 +204,7 @@ impl Repair<'_> {
         &mut self,
         id: TraceId,
         mut scan: EntryScan,
-        page: Option<Page>,
+        buffer: Option<Buffer>,
         now: Time,
     ) {
         // The result of the read is ignored if the journal was discarded for a snapshot meanwhile.
@@ -212,7 +212,7 @@ impl Repair<'_> {
             && matches!(trace.stage, Stage::Reading)
             && trace.place == scan.place
         {
-            let scanned = scan.on_judged_read(own, limit(own), page);
+            let scanned = scan.on_judged_read(own, limit(own), buffer);
             self.repairs.due = Some(Time(0));
             self.traced(id, scan, scanned, now);
         }
@@ -229,7 +229,7 @@ impl Repair<'_> {
                 let reading = Reading::Trace { scan, id };
                 self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
             }
-            Scanned::Entries { page, heads, .. } => match trace.follow(own, &heads, &page) {
+            Scanned::Entries { buffer, heads, .. } => match trace.follow(own, &heads, &buffer) {
                 true => self.end_trace(id, true, now),
                 false => trace.stage = Stage::Due,
             },
@@ -347,7 +347,7 @@ impl Repair<'_> {
     fn end_trace(&mut self, id: TraceId, is_proven: bool, now: Time) {
         let Some(trace) = self.repairs.traces.get_mut(&id) else { return };
         trace.suspects = VecDeque::new();
-        trace.earlier = Lineage::default();
+        trace.earlier = ChecksumChain::default();
         trace.stage = Stage::Over(now + PAUSE_MIN);
         self.wake_readers(&Outcome { group: id.group, at: id.start, repaired: is_proven });
     }

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::journal::Journal;
+use crate::journal::buffer::Buffer;
 use crate::journal::format::EntryHead;
-use crate::journal::page::Page;
 use crate::replica::{Descriptor, Outgoing, ReadEntry};
 use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::output::{LogLevel, ResponseSlice};
@@ -20,8 +20,8 @@ use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::peers::snapshot_wire::{Offer, PartHead};
 use crate::shard::peers::wire::Reach;
 use crate::shard::replication::RaftGroup;
+use crate::shard::replication::checksum_chain::Judge;
 use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX, SegmentRange};
-use crate::shard::replication::lineage::Judge;
 use hutong_protocol::model::ids::{NodeId, ReadFor, ReadId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position};
 use hutong_protocol::model::time::Time;
@@ -109,7 +109,7 @@ pub enum CatchUpWork {
     /// disk.
     Cached {
         read: ReadId,
-        page: Page,
+        buffer: Buffer,
     },
     Send {
         message: Box<Outgoing>,
@@ -144,7 +144,7 @@ impl CatchUpWork {
     pub(super) fn read(feed: &mut Feed, journal: &Journal, read: ReadId) -> CatchUpWork {
         let SegmentRange { segment, at, bytes } = feed.read(journal, read);
         match journal.read_cached(Position(segment.0 * journal.segment_bytes() + at), bytes) {
-            Some(page) => CatchUpWork::Cached { read, page },
+            Some(buffer) => CatchUpWork::Cached { read, buffer },
             None => CatchUpWork::Read { read, segment, at, bytes },
         }
     }
@@ -204,7 +204,7 @@ impl RaftGroup {
     /// up-to-date voters are no majority, since producers then wait for these reads. It is also
     /// raised for a member that has long failed to catch up.
     pub(crate) fn catch_up_user(&self) -> DiskUser {
-        if self.gains.outrank_producers() {
+        if self.catch_up_rates.outrank_producers() {
             return DiskUser::Repairs;
         }
         let replica = &self.log.replica;
@@ -335,7 +335,7 @@ impl RaftGroup {
         // The cache may still have entries whose segments were removed. They aren't sent if they
         // may hold values that must be erased by a deadline, since those must not return to a disk.
         let is_cached = || {
-            !self.log.settled.erasures.forbids_spares
+            !self.log.settled.erasures.forbids_recycling
                 && self.log.journal.caches_entry_behind(end, up.sent.crc)
         };
         up.state = match has_some && (at >= self.log.journal.start() || is_cached()) {
@@ -459,12 +459,12 @@ impl RaftGroup {
         false
     }
 
-    /// Handles a finished read of the journal for a lagging member. `page` is `None` if the disk
+    /// Handles a finished read of the journal for a lagging member. `buffer` is `None` if the disk
     /// failed.
     pub(crate) fn on_catch_up_read(
         &mut self,
         read: ReadId,
-        page: Option<Page>,
+        buffer: Option<Buffer>,
         now: Time,
     ) -> Vec<CatchUpWork> {
         self.lead_in_this_term();
@@ -472,7 +472,7 @@ impl RaftGroup {
         let found = members
             .find(|(_, up)| matches!(up.state, State::Fed(feed) if feed.reading() == Some(read)));
         let Some((&node, _)) = found else { return Vec::new() };
-        let mut work: Vec<_> = self.send_read(node, page, now).into_iter().collect();
+        let mut work: Vec<_> = self.send_read(node, buffer, now).into_iter().collect();
         if let [CatchUpWork::Doubted(at)] = work[..] {
             let line = format!(
                 "the journal of node {node} differs from this one before position {at}, in what \
@@ -493,19 +493,24 @@ impl RaftGroup {
 
     /// Sends the intact entries in a buffer that was read for a member. If there are none, it
     /// decides whether to read again, to repair, or to look for a common entry.
-    fn send_read(&mut self, node: NodeId, page: Option<Page>, now: Time) -> Option<CatchUpWork> {
+    fn send_read(
+        &mut self,
+        node: NodeId,
+        buffer: Option<Buffer>,
+        now: Time,
+    ) -> Option<CatchUpWork> {
         let up = self.catch_ups.members.get_mut(&node)?;
         let journal = &self.log.journal;
         let State::Fed(feed) = &mut up.state else { return None };
-        let judge = Judge { log: &self.log, traced: &self.lineage };
-        match feed.on_read(&judge, page.as_ref(), Some(up.sent), journal.flush_position()) {
+        let judge = Judge { log: &self.log, traced: &self.checksum_chain };
+        match feed.on_read(&judge, buffer.as_ref(), Some(up.sent), journal.flush_position()) {
             Fed::Entries { heads, last, bytes } => {
                 let entries: Vec<_> = heads.iter().map(described).collect();
                 let sent = std::mem::replace(&mut up.sent, last);
                 let message = self.log.replica.append_message(node, sent, &entries)?;
                 up.in_flight.push_back(last.index);
                 self.catch_ups.bytes += bytes as u64;
-                let entries = Some(ResponseSlice::Page { page: page?, start: 0, end: bytes });
+                let entries = Some(ResponseSlice::Buffer { buffer: buffer?, start: 0, end: bytes });
                 Some(CatchUpWork::Send { message: Box::new(message), entries })
             }
             Fed::Again => None,

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::peers::snapshot_wire::ReplicaStatus;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_protocol::model::position::{Chain, Term};
@@ -35,7 +35,7 @@ const UNLINKED_AFTER: Duration = Duration::from_secs(3);
 pub enum Uncounted {
     /// The cluster's layout assigns the group to this node, which hasn't created it yet.
     Missing,
-    Filling,
+    Installing,
     Withdrawn,
     Learner,
     Leaderless,
@@ -50,7 +50,7 @@ impl fmt::Display for Uncounted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Uncounted::Missing => "isn't created yet",
-            Uncounted::Filling => "waits for a snapshot, or is being filled from one",
+            Uncounted::Installing => "waits for a snapshot, or is being filled from one",
             Uncounted::Withdrawn => "takes no part in its Raft group; the log says why",
             Uncounted::Learner => "has no vote yet",
             Uncounted::Leaderless => "hears no leader",
@@ -86,8 +86,8 @@ struct Question {
 impl RaftGroup {
     /// Why this replica doesn't count for its group's majority. `None` if it does.
     pub fn uncounted(&self) -> Option<Uncounted> {
-        if self.is_filling() {
-            Some(Uncounted::Filling)
+        if self.is_installing() {
+            Some(Uncounted::Installing)
         } else if self.following.is_withdrawn() {
             Some(Uncounted::Withdrawn)
         } else if !self.log.replica.voters().contains(&self.log.replica.node()) {
@@ -119,7 +119,7 @@ impl RaftGroup {
     /// Measures the lag, with each tick. Returns the leader if it must be asked now where its
     /// journal ends.
     pub(crate) fn measure_lag(&mut self, now: Time) -> Option<NodeId> {
-        if self.is_filling() {
+        if self.is_installing() {
             self.lag = Lag::default();
             return None;
         }
@@ -171,8 +171,8 @@ impl RaftGroup {
 
     /// Takes another node's report of its journal. If that node leads the group, the end of its
     /// journal is the goal by which this follower's lag is measured.
-    pub(crate) fn on_leaders_standing(&mut self, from: NodeId, standing: Standing) {
-        if let Standing::Reaches(reach) = standing
+    pub(crate) fn on_leaders_status(&mut self, from: NodeId, status: ReplicaStatus) {
+        if let ReplicaStatus::Reaches(reach) = status
             && self.log.replica.leader() == Some(from)
             && let Some(question) = &mut self.lag.question
             && reach.last.term == question.term

@@ -1,13 +1,13 @@
 //! Reads the leader's journal for one member, entry after entry. `catch_up` sends the entries as
 //! Raft's messages, and `snapshot_transfer` as parts of a snapshot. The member will apply them, so
-//! only entries that are verified to belong to the log are passed on (`lineage`).
+//! only entries that are verified to belong to the log are passed on (`checksum_chain`).
 
 use crate::journal::Journal;
+use crate::journal::buffer::Buffer;
 use crate::journal::format::EntryHead;
-use crate::journal::page::Page;
 use crate::journal::reader::{Behind, scan};
 use crate::shard::peers::repair_wire::JournalPlace;
-use crate::shard::replication::lineage::Judge;
+use crate::shard::replication::checksum_chain::Judge;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
 use hutong_protocol::model::ids::{ReadId, SegmentId};
 use hutong_protocol::model::position::{Chain, Position};
@@ -90,24 +90,24 @@ impl Feed {
         self.bytes.map(with_next_head).or(whole).unwrap_or(READ_CHUNK_BYTES)
     }
 
-    /// Finds the entries in `page` that follow the last `sent` one, up to `until`. `page` is `None`
-    /// if the read failed.
+    /// Finds the entries in `buffer` that follow the last `sent` one, up to `until`. `buffer` is
+    /// `None` if the read failed.
     pub(crate) fn on_read(
         &mut self,
         judge: &Judge<'_>,
-        page: Option<&Page>,
+        buffer: Option<&Buffer>,
         sent: Option<Chain>,
         until: Position,
     ) -> Fed {
         let Feed { at, passed, left_over, careful_until, .. } = *self;
         let journal = &judge.log.journal;
-        if page.is_none() && !self.is_careful() {
+        if buffer.is_none() && !self.is_careful() {
             self.careful_until = Position(at.0 + self.read_bytes(journal) as u64);
             self.read = None;
             self.bytes = None;
             return Fed::Again;
         }
-        let bytes = page.map_or(&[][..], Page::bytes);
+        let bytes = buffer.map_or(&[][..], Buffer::bytes);
         let readable = journal.readable_until(at).min(until);
         let (mut heads, mut behind) = following(bytes, at, sent, readable);
         let proven = judge.proven(&heads, bytes);
@@ -123,7 +123,7 @@ impl Feed {
         }
         let refused = if let Behind::Refused(head) = behind { Some(head) } else { None };
         let first = heads.first().copied().or(refused);
-        if page.is_none() || first.is_some_and(|head| judge.is_stale(&head, bytes, at)) {
+        if buffer.is_none() || first.is_some_and(|head| judge.is_stale(&head, bytes, at)) {
             behind = Behind::Nothing;
         } else if !heads.is_empty() {
             let (at, previous_crc) = (passed.unwrap_or(at), sent.map(|sent| sent.crc));

@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
-use crate::journal::page::Page;
 use crate::replica::{Descriptor, Incoming, LostEntries, Outgoing, Work};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::entry::{ControlItem, bytes_grown};
@@ -24,7 +24,7 @@ use hutong_protocol::model::time::Now;
 #[derive(Debug)]
 pub enum GroupWork {
     /// Write this buffer to the vote file, at byte offset `at`.
-    WriteVote { at: u64, page: Page },
+    WriteVote { at: u64, buffer: Buffer },
     /// A message for another member.
     Send(Outgoing),
     /// A member's message was processed.
@@ -166,8 +166,8 @@ impl RaftGroup {
         reply: ReplyTo,
     ) -> Option<ReceivedAnswer> {
         let refused = ReceivedAnswer { to: reply, term: incoming.term(), index: LogIndex(0) };
-        if self.is_filling() || self.following.withdrawn || self.following.trouble.is_some() {
-            self.hear_while_filling(&incoming);
+        if self.is_installing() || self.following.withdrawn || self.following.trouble.is_some() {
+            self.hear_while_installing(&incoming);
             return Some(refused);
         }
         if !incoming.brings_entries() {
@@ -205,7 +205,7 @@ impl RaftGroup {
     /// candidate, the message is dropped, and the leader goes on after its timeout.
     pub(crate) fn accept_handover(&mut self) -> bool {
         let Some(message) = self.following.handover.take() else { return false };
-        let accepts = !self.is_filling() && !self.following.withdrawn && self.may_campaign();
+        let accepts = !self.is_installing() && !self.following.withdrawn && self.may_campaign();
         if accepts {
             self.step(*message);
         }
@@ -235,10 +235,10 @@ impl RaftGroup {
             if let Some(trouble) = self.following.trouble.take() {
                 return Some(GroupWork::LostEntries(trouble));
             }
-            if let Some((at, page)) = self.log.poll_vote() {
-                return Some(GroupWork::WriteVote { at, page });
+            if let Some((at, buffer)) = self.log.poll_vote() {
+                return Some(GroupWork::WriteVote { at, buffer });
             }
-            if self.is_filling() || self.following.withdrawn {
+            if self.is_installing() || self.following.withdrawn {
                 return None;
             }
             let next = self.following.blocked.take().or_else(|| self.log.replica.poll_work());
@@ -340,7 +340,7 @@ impl RaftGroup {
         let head = EntryHead::read(&staged.bytes, place.position).expect("it was checked");
         let appended = self.log.journal.adopt(&head, &staged.bytes)?;
         self.log.replayed_date = self.log.replayed_date.max(head.header.appended_at);
-        let entry = Entry::of_page(&staged.bytes, place.position);
+        let entry = Entry::of_buffer(&staged.bytes, place.position);
         let entry = replay(&entry, &mut self.log.partitions, now.time, is_deleted);
         self.log.metrics.entry(0, place.bytes);
         self.log.took(entry, appended.end);
@@ -367,11 +367,11 @@ impl RaftGroup {
     /// Advances Raft's clock by one tick. The clock stands still for a follower that may not become
     /// a candidate now, while a snapshot is installed, and after this member has withdrawn.
     pub fn tick(&mut self) {
-        self.fitness.pace.sample(&self.log);
-        if let Some(filling) = &mut self.filling {
-            filling.ballot.tick();
+        self.disk_health.pace.sample(&self.log);
+        if let Some(install) = &mut self.install {
+            install.ballot.tick();
         }
-        if self.is_filling() || self.following.withdrawn {
+        if self.is_installing() || self.following.withdrawn {
             return;
         }
         if self.log.replica.is_leader() || self.may_campaign() {

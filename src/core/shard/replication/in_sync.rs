@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::shard::boundary::news::InSync;
+use crate::shard::boundary::gossip::InSync;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::counting::LAG_MAX;
 use hutong_protocol::model::ids::NodeId;

@@ -1,11 +1,12 @@
-//! Measures on the leader how many bytes each member lacks, and acts on what `gains` decides.
+//! Measures on the leader how many bytes each member lacks, and acts on what `catch_up_rates`
+//! decides.
 
 use std::time::Duration;
 
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
-use crate::shard::replication::gains::{Gain, Help, Sample};
+use crate::shard::replication::catch_up_rates::{CatchUpRate, Help, Sample};
 use hutong_protocol::kafka::replica_lag::ReplicaLag;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::Position;
@@ -18,29 +19,33 @@ const UNSERVED_MAX: Duration = Duration::from_secs(5);
 impl RaftGroup {
     /// How far a member is behind, if this node leads and knows that.
     pub fn replica_lag(&self, node: NodeId) -> Option<ReplicaLag> {
-        let gain = self.gains.members.get(&node).filter(|_| self.log.replica.is_leader())?;
-        Some(ReplicaLag { bytes: gain.lag_bytes?, gain_per_second: gain.bytes_per_second })
+        let rate =
+            self.catch_up_rates.members.get(&node).filter(|_| self.log.replica.is_leader())?;
+        Some(ReplicaLag { bytes: rate.lag_bytes?, catch_up_per_second: rate.bytes_per_second })
     }
 
     /// Where a member's journal was last known to end, if this node leads and has heard that.
     pub(crate) fn member_end(&self, node: NodeId) -> Option<Position> {
-        self.gains.members.get(&node)?.end
+        self.catch_up_rates.members.get(&node)?.end
     }
 
     /// Samples the lag of each member, with each tick. Returns lines for the log.
-    pub(crate) fn watch_gains(&mut self, now: Time) -> Vec<CatchUpWork> {
+    pub(crate) fn watch_catch_up_rates(&mut self, now: Time) -> Vec<CatchUpWork> {
         let replica = &self.log.replica;
-        let mut gains = std::mem::take(&mut self.gains);
-        let leads_on = std::mem::replace(&mut gains.term, replica.term()) == replica.term();
+        let mut catch_up_rates = std::mem::take(&mut self.catch_up_rates);
+        let leads_on =
+            std::mem::replace(&mut catch_up_rates.term, replica.term()) == replica.term();
         let members = replica.group_members();
-        gains.members.retain(|node, _| leads_on && replica.is_leader() && members.has(*node));
+        catch_up_rates
+            .members
+            .retain(|node, _| leads_on && replica.is_leader() && members.has(*node));
         let mut notes = Vec::new();
         let all = members.voters.iter().chain(&members.learners).copied();
         for node in all.filter(|node| replica.is_leader() && *node != replica.node()) {
-            let gain = gains.members.entry(node).or_default();
-            let before = gain.help();
-            self.sample(node, gain, now);
-            let cure = match gain.help() {
+            let rate = catch_up_rates.members.entry(node).or_default();
+            let before = rate.help();
+            self.sample(node, rate, now);
+            let cure = match rate.help() {
                 Help::ReadsFirst if before < Help::ReadsFirst => {
                     "its reads now come before all other work"
                 }
@@ -52,34 +57,34 @@ impl RaftGroup {
             let line = format!(
                 "node {node} is {} MB behind and doesn't gain, since this node's disk is busy: \
                  {cure}. More memory for the journal cache, or a faster disk, would avoid that",
-                gain.lag_bytes.unwrap_or(0).div_ceil(1_000_000)
+                rate.lag_bytes.unwrap_or(0).div_ceil(1_000_000)
             );
             notes.push(CatchUpWork::Note(LogLevel::Warn, line));
         }
-        self.log.settled.write_throttle.set_for_members(gains.producers_rate());
-        self.gains = gains;
+        self.log.settled.write_throttle.set_for_members(catch_up_rates.producers_rate());
+        self.catch_up_rates = catch_up_rates;
         notes
     }
 
-    fn sample(&self, node: NodeId, gain: &mut Gain, now: Time) {
+    fn sample(&self, node: NodeId, rate: &mut CatchUpRate, now: Time) {
         let append = self.log.journal.append_position();
         let (fed, in_snapshot) = (self.catch_ups.feeding(node), self.snapshot_lag(node));
         let matched = self.log.replica.matched_end(node);
         if in_snapshot.is_some() || fed.is_some() {
-            gain.served_at = Some(now);
+            rate.served_at = Some(now);
         } else if matched.is_some() {
-            gain.served_at = None;
+            rate.served_at = None;
         }
-        let is_served = gain.served_at.is_some_and(|time| now.since(time) < UNSERVED_MAX);
-        let end = matched.or(fed.map(|(end, _)| end)).or(gain.end);
+        let is_served = rate.served_at.is_some_and(|time| now.since(time) < UNSERVED_MAX);
+        let end = matched.or(fed.map(|(end, _)| end)).or(rate.end);
         if !is_served {
-            *gain = Gain::default();
+            *rate = CatchUpRate::default();
         }
         let behind = end.map(|end| append.0.saturating_sub(end.0));
-        gain.end = end;
-        gain.lag_bytes = in_snapshot.map(|(bytes, _)| bytes).or(behind);
-        let Some(lag_bytes) = gain.lag_bytes.filter(|_| is_served) else { return };
-        gain.note(Sample {
+        rate.end = end;
+        rate.lag_bytes = in_snapshot.map(|(bytes, _)| bytes).or(behind);
+        let Some(lag_bytes) = rate.lag_bytes.filter(|_| is_served) else { return };
+        rate.note(Sample {
             time: now,
             lag_bytes,
             append,

@@ -6,19 +6,19 @@
 //!
 //! - `groups`: the groups of a shard, and which of them take part in a turn
 //! - `follow`: handles the leader's messages, and carries out what Raft asks for
-//! - `lineage`: the checksum chain, which tells the log's entries from truncated ones that are
-//!   still on disk
+//! - `checksum_chain`: the checksum chain, which tells the log's entries from truncated ones that
+//!   are still on disk
 //! - `feed`: reads the journal for a member that is behind
 //! - `catch_up`: the leader sends entries to a follower that needs older ones than Raft has in
 //!   memory
-//! - `member_lags`, `gains`: each follower's lag and catch-up rate, and what the leader does if one
-//!   keeps falling behind
+//! - `member_lags`, `catch_up_rates`: each follower's lag and catch-up rate, and what the leader
+//!   does if one keeps falling behind
 //! - `snapshot_transfer/`: the leader sends a snapshot to a follower that needs trimmed entries.
-//!   `send` is the leader's side and `transfers` its state, `fill` installs the snapshot on the
+//!   `send` is the leader's side and `transfers` its state, `install` installs the snapshot on the
 //!   follower, and `relief` decides when a snapshot helps a follower with a full disk
 //! - `counting`: whether this node's replica counts for the majority, and how far it lags
-//! - `fitness`: the health of the members' disks. A member that can't write to its disk must not
-//!   lead
+//! - `disk_health`: the health of the members' disks. A member that can't write to its disk must
+//!   not lead
 //! - `in_sync`: which followers have caught up, for Kafka's metadata
 //! - `readers`: which followers consumers may read from
 //! - `slow_disk`: whether this node's disk is so much slower than the others that it must not lead
@@ -28,26 +28,26 @@ use std::collections::BTreeMap;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::log::{Log, LogParts, retention};
 use crate::shard::replication::catch_up::CatchUps;
+use crate::shard::replication::catch_up_rates::CatchUpRates;
+use crate::shard::replication::checksum_chain::{ChecksumChain, Judge};
 use crate::shard::replication::counting::Lag;
-use crate::shard::replication::fitness::Fitness;
+use crate::shard::replication::disk_health::DiskHealth;
 use crate::shard::replication::follow::Following;
-use crate::shard::replication::gains::Gains;
-use crate::shard::replication::lineage::{Judge, Lineage};
-use crate::shard::replication::snapshot_transfer::fill::Filling;
+use crate::shard::replication::snapshot_transfer::install::SnapshotInstall;
 use crate::shard::replication::snapshot_transfer::transfers::Snapshots;
 use hutong_protocol::model::ids::{NodeId, SegmentId, WriteId};
 use hutong_protocol::model::position::LogIndex;
 use hutong_protocol::model::time::Time;
 
 pub mod catch_up;
+mod catch_up_rates;
+pub(crate) mod checksum_chain;
 pub mod counting;
+pub mod disk_health;
 mod feed;
-pub mod fitness;
 pub mod follow;
-mod gains;
 pub mod groups;
 mod in_sync;
-pub(crate) mod lineage;
 mod member_lags;
 mod readers;
 mod slow_disk;
@@ -82,20 +82,20 @@ pub struct RaftGroup {
     pub log: Log,
     pub following: Following,
     pub catch_ups: CatchUps,
-    pub(crate) gains: Gains,
+    pub(crate) catch_up_rates: CatchUpRates,
     /// The old entries that are proven to belong to the log by the chain of checksums.
-    pub(crate) lineage: Lineage,
+    pub(crate) checksum_chain: ChecksumChain,
     pub snapshots: Snapshots,
     /// The health of the members' disks: which nodes have disks too slow to lead this group. This
     /// node may be one of them.
-    pub fitness: Fitness,
+    pub disk_health: DiskHealth,
     lag: Lag,
     followers: in_sync::Followers,
     /// The voters that are running but have no link to this member, each with the time since when.
     unlinked_since: BTreeMap<NodeId, Time>,
     readers: Readers,
     /// Set while this member installs a snapshot.
-    pub filling: Option<Box<Filling>>,
+    pub install: Option<Box<SnapshotInstall>>,
     /// The number of consecutive checks that found records in segments that don't exist.
     pub lacked_segments: u8,
     activity: Activity,
@@ -108,15 +108,15 @@ impl RaftGroup {
             log: Log::new(parts),
             following: Following::default(),
             catch_ups: CatchUps::default(),
-            gains: Gains::default(),
-            lineage: Lineage::default(),
+            catch_up_rates: CatchUpRates::default(),
+            checksum_chain: ChecksumChain::default(),
             snapshots: Snapshots::default(),
-            fitness: Fitness::default(),
+            disk_health: DiskHealth::default(),
             lag: Lag::default(),
             followers: Default::default(),
             unlinked_since: BTreeMap::new(),
             readers: Readers::default(),
-            filling: None,
+            install: None,
             lacked_segments: 0,
             activity: Activity::Changed,
         }
@@ -124,12 +124,12 @@ impl RaftGroup {
 
     /// A checker that says whether entries read from the disk belong to the group's log.
     pub(crate) fn judge(&self) -> Judge<'_> {
-        Judge { log: &self.log, traced: &self.lineage }
+        Judge { log: &self.log, traced: &self.checksum_chain }
     }
 
     /// Notes that a write of the journal has reached the disk.
     pub fn on_written(&mut self, write: WriteId, now: Time) {
-        match self.is_filling() {
+        match self.is_installing() {
             // Raft doesn't run while a snapshot is installed, so only the journal is told.
             true => {
                 self.log.journal.on_written(write);
@@ -148,26 +148,26 @@ impl RaftGroup {
         result: Result<(), IoFailure>,
         now: Time,
     ) -> Result<(), String> {
-        let may_be_part = !self.is_filling();
+        let may_be_part = !self.is_installing();
         self.log.on_segment_created(segment, result, may_be_part, now)
     }
 
     /// Asks again for a segment that the disk had no space for, and takes a checkpoint if that
     /// frees a segment.
     pub(crate) fn retry_space(&mut self, now: Time) {
-        if self.log.retry_space(now) && !self.is_filling() {
+        if self.log.retry_space(now) && !self.is_installing() {
             self.log.hurry_checkpoint(now);
         }
     }
 
     /// Whether this node's journal is so full that it may keep the group from getting a leader.
     pub(crate) fn has_nothing_left(&self) -> bool {
-        !self.is_filling() && self.log.has_nothing_left()
+        !self.is_installing() && self.log.has_nothing_left()
     }
 
     /// Frees the segments that no partition and no other member needs. Returns how many were freed.
     pub fn trim(&mut self) -> usize {
-        match self.is_filling() || self.log.settled.pinned_until.is_some() {
+        match self.is_installing() || self.log.settled.pinned_until.is_some() {
             true => 0,
             false => retention::trim(&mut self.log, self.snapshots.pin()),
         }
@@ -199,17 +199,17 @@ impl RaftGroup {
             || !log.control.is_empty()
             || log.space_deadline().is_some()
             || self.following.is_blocked()
-            || self.is_filling()
+            || self.is_installing()
     }
 
     /// Whether this node leads, or has heard the leader lately.
     pub fn hears_leader(&self) -> bool {
-        !self.is_filling() && self.log.replica.hears_leader()
+        !self.is_installing() && self.log.replica.hears_leader()
     }
 
     /// Whether this node knows the leader and has applied an entry of the leader's term. Then it
     /// has applied everything that was committed when the leader was elected.
     pub fn is_current(&self) -> bool {
-        !self.is_filling() && self.log.is_current()
+        !self.is_installing() && self.log.is_current()
     }
 }

@@ -16,7 +16,7 @@ const HEARD_FOR: Duration = Duration::from_millis(150);
 impl RaftGroup {
     /// Updates the state for reads from followers, on each tick. Returns true if this node has just
     /// stopped serving such reads, so that its consumers must go to the leader.
-    pub(crate) fn tend_readers(&mut self, now: Time) -> bool {
+    pub(crate) fn poll_readers(&mut self, now: Time) -> bool {
         let committed = self.log.replica.committed_index();
         if self.readers.next_note <= now {
             self.readers.committed = [self.readers.committed[1], committed];
@@ -36,7 +36,7 @@ impl RaftGroup {
 
     /// Whether this node is a follower that serves the consumers of its rack.
     pub(crate) fn serves_own_rack(&self) -> bool {
-        self.readers.may_read && !self.is_filling()
+        self.readers.may_read && !self.is_installing()
     }
 
     /// The followers to which this leader may send consumers.
@@ -45,7 +45,7 @@ impl RaftGroup {
         replica.voters().iter().copied().filter(move |node| {
             self.readers.heard_until.contains_key(node)
                 && replica.matched(*node) >= self.readers.committed[0]
-                && self.fitness.is_fit(*node, now)
+                && self.disk_health.is_healthy(*node, now)
                 && !self.snapshots.needs(*node)
         })
     }

@@ -27,7 +27,7 @@ pub struct BucketFacts {
 
 impl BucketFacts {
     /// The settings, if a barrier proof shows that they were current at some moment after
-    /// `earlier`, the `at` of an earlier report. `BucketEvent::WantsEvidence` asks for such a
+    /// `earlier`, the `at` of an earlier report. `BucketEvent::WantsBarrierProof` asks for such a
     /// proof.
     pub fn confirmed_after(&self, earlier: Time) -> Option<BucketConfig> {
         self.confirmed_at.is_some_and(|at| at > earlier).then_some(self.config)
@@ -47,7 +47,7 @@ impl Shard {
             owner: first.and_then(|group| group.log.stores.packs.owner),
             is_controller: first.is_some_and(|group| group.log.is_serving()),
             at: self.clocks.own.time,
-            confirmed_at: self.gate.evidence(self.clocks.own).map(|evidence| evidence.at()),
+            confirmed_at: self.read_barrier.proof(self.clocks.own).map(|proof| proof.at()),
         })
     }
 }

@@ -98,7 +98,7 @@ impl Shard {
     /// The group isn't here. The error has the address of its leader, if there is one.
     pub fn ends(&self, group: RaftGroupId, from: u32) -> Result<EndsPart, Option<(String, u16)>> {
         // A group that is still installing a snapshot has no partitions yet.
-        let Some(group) = self.groups.get(group).filter(|group| !group.is_filling()) else {
+        let Some(group) = self.groups.get(group).filter(|group| !group.is_installing()) else {
             let leader = self.cluster.leader(group);
             return Err(leader.and_then(|(broker, _)| self.cluster.address_for_nodes(broker)));
         };

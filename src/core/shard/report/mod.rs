@@ -1,13 +1,13 @@
 //! The reports of a shard about itself.
 //!
 //! `numbers` has the values for the metrics, `topics` the sizes of topics, `lag` the data for the
-//! lag of consumer groups, `queues` that of share groups, `pulse` the numbers for the web UI,
+//! lag of consumer groups, `queues` that of share groups, `stats` the numbers for the web UI,
 //! `readiness` those for `/ready`, and `bucket` the facts that the maintenance of the bucket needs.
 
 pub mod bucket;
 pub mod lag;
 pub mod numbers;
-pub mod pulse;
 pub mod queues;
 pub mod readiness;
+pub mod stats;
 pub mod topics;

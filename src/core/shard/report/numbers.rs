@@ -26,7 +26,7 @@ pub struct ShardNumbers {
     /// Whether the node serves no clients because its catalog is out of date.
     pub is_out_of_date: bool,
     /// For how long deletions have waited for a majority to confirm the shard's catalog and clock.
-    pub evidence_wait: Duration,
+    pub proof_wait: Duration,
     /// How many clients are connected.
     pub connections: usize,
     /// How many clients aren't being read from, because the request queue is full.
@@ -125,7 +125,7 @@ pub struct GroupNumbers {
     /// that have been deleted.
     pub snapshots: SnapshotMetrics,
     /// Whether this member is installing a snapshot.
-    pub filling: bool,
+    pub is_installing: bool,
     /// Whether records are refused because the disk is full. For a follower, whether its disk would
     /// make the leader refuse them.
     pub disk_full: bool,
@@ -201,7 +201,7 @@ impl Shard {
             racks: racks.map(|(rack, groups)| (rack.to_owned(), groups.len())).collect(),
             serving: self.state == State::Serving,
             is_out_of_date: self.is_out_of_date(),
-            evidence_wait: self.gate.waited(self.connections.now()),
+            proof_wait: self.read_barrier.waited(self.connections.now()),
             connections: self.connections.count(),
             held_connections: self.intake.queue_waiters.len(),
             unsent_bytes: self.connections.unsent_bytes(),
@@ -240,7 +240,7 @@ impl Shard {
         let used = self.cache_use(self.connections.now());
         CacheNumbers {
             bytes: used.recent_bytes + used.older_bytes,
-            limit_bytes: self.holdings.recent_cache_bytes + used.older_bytes_max,
+            limit_bytes: self.hosted_groups.recent_cache_bytes + used.older_bytes_max,
             covers: used.covers,
             disk_readers: self.fetches.disk_readers(),
         }
@@ -265,7 +265,7 @@ impl RaftGroup {
             replica_lags: self.replica_lags(),
             catch_up_bytes: self.catch_ups.bytes,
             snapshots: self.snapshots.metrics,
-            filling: self.is_filling(),
+            is_installing: self.is_installing(),
             disk_full: self.log.suffers_from_full_disk(),
             disk_hangs: self.disk_hangs(),
             damaged_messages: self.following.damaged_messages,
@@ -312,7 +312,7 @@ impl RaftGroup {
                     entries: lag(member.matched),
                     bytes: behind.map(|behind| behind.bytes).or(of_leader),
                     loses_ground: behind.is_some_and(|behind| behind.loses_ground()),
-                    slows_producers: self.gains.slow_producers_for(node),
+                    slows_producers: self.catch_up_rates.slow_producers_for(node),
                 }
             })
             .collect()

@@ -9,8 +9,8 @@ use crate::metadata::topic_config::{Compaction, TopicConfig};
 use crate::shard::boundary::bucket::{BucketRequest, BucketState};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::log::evidence::Evidence;
 use crate::shard::log::partitions::Partitions;
+use crate::shard::log::read_barrier::BarrierProof;
 use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
 use crate::shard::replication::RaftGroup;
@@ -27,7 +27,7 @@ const PASSING_MS_MAX: i64 = 8 * 24 * 3600 * 1000;
 pub(crate) enum Allowed {
     /// Only the work that installing a snapshot needs. The shard doesn't serve, or the cluster's
     /// feature level is too low.
-    Filling,
+    Installing,
     /// All work that deletes no record.
     Settling,
     /// All work: a majority has confirmed the topics' settings and the clock.
@@ -40,7 +40,7 @@ pub(crate) struct Context<'a> {
     pub allowed: Allowed,
     /// The shard's last barrier proof, if a majority's clocks agreed with it. Nothing is compacted
     /// or freed without it.
-    pub evidence: Option<Evidence<'a>>,
+    pub proof: Option<BarrierProof<'a>>,
     pub config: &'a ShardConfig,
     /// How many groups share the shard's journal bytes and memory.
     pub group_count: usize,

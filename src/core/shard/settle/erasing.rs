@@ -34,7 +34,7 @@ use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::settle::compaction::tombstones::cleaned_ago;
 use crate::shard::settle::context::{Allowed, Context};
-use crate::shard::settle::lanes::Proposal;
+use crate::shard::settle::job_slots::Proposal;
 use crate::shard::settle::pauses::{PAUSE, WARNING_PAUSE};
 use hutong_protocol::limits::SEGMENTS_AHEAD;
 use hutong_protocol::model::failure::IoFailure;
@@ -140,13 +140,13 @@ impl JournalErasure {
 
 impl Eraser {
     /// Arranges for journal segments to be settled and removed, if they may have values that
-    /// compaction has dropped. `last_pass_until` is the position at which the last settle job was
+    /// compaction has dropped. `last_job_until` is the position at which the last settle job was
     /// to end.
-    pub fn erase_journal(&mut self, context: &mut Context<'_>, last_pass_until: Position) {
+    pub fn erase_journal(&mut self, context: &mut Context<'_>, last_job_until: Position) {
         if context.allowed < Allowed::Compaction {
             return;
         }
-        let compacted = self.compacted_until(context, last_pass_until);
+        let compacted = self.compacted_until(context, last_job_until);
         let left =
             left_by_moves(context).filter(|(until, _)| context.group.log.journal.start() < *until);
         let Some((until, filler)) =
@@ -172,7 +172,7 @@ impl Eraser {
     fn compacted_until(
         &mut self,
         context: &Context<'_>,
-        last_pass_until: Position,
+        last_job_until: Position,
     ) -> Option<(Position, ControlItem)> {
         let mut shortest: Option<(i64, &Partition)> = None;
         let mut compacted_sum = 0;
@@ -197,7 +197,7 @@ impl Eraser {
         erasure.early_until.get_or_insert(append);
         let segment_end = |position: Position| Position(position.0.next_multiple_of(segment_bytes));
         let start = Position(journal.start().min(append).0 / segment_bytes * segment_bytes);
-        let (whole, settled) = (start..segment_end(append), segment_end(last_pass_until));
+        let (whole, settled) = (start..segment_end(append), segment_end(last_job_until));
         if compacted_sum != erasure.compacted_sum
             && erasure.decide(whole, settled, lag_ms, context.now.time)
         {
@@ -332,7 +332,7 @@ fn partitions_with_deadline<'a>(
     let log = &context.group.log;
     // A journal only recycles its files if no partition has `max.compaction.lag.ms`. In that case
     // the partitions needn't be searched.
-    let slots = if log.settled.erasures.forbids_spares { context.slots() } else { 0..0 };
+    let slots = if log.settled.erasures.forbids_recycling { context.slots() } else { 0..0 };
     log.partitions.within(slots).filter_map(|partition| {
         let lag_ms = context.compaction(partition.key).filter(Compaction::has_deadline)?.max_lag_ms;
         (partition.high_watermark().0 > 0).then_some((partition, lag_ms))

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::partition::Partition;
-use crate::partition::index::Landmark;
+use crate::partition::index::IndexEntry;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::settle::context::Context;
 use hutong_protocol::model::ids::PartitionKey;
@@ -28,7 +28,7 @@ pub(super) fn oldest_needed(context: &Context<'_>, slots: Range<usize>) -> Posit
 pub(super) fn release(
     context: &mut Context<'_>,
     key: PartitionKey,
-    next: Landmark,
+    next: IndexEntry,
     lost: &[Range<Offset>],
 ) -> bool {
     let log = &mut context.group.log;
@@ -79,6 +79,6 @@ pub(super) fn release_behind_damage(
     let max_timestamp_before = earlier.map(|block| block.max_timestamp).fold(i64::MIN, i64::max);
     // `bytes_before` is unknown here, and the index lowers it to the value that it knows. So no
     // record counts twice towards `retention.bytes`.
-    let next = Landmark { offset, entry, bytes_before: u64::MAX, max_timestamp_before };
+    let next = IndexEntry { offset, entry, bytes_before: u64::MAX, max_timestamp_before };
     release(context, key, next, &[])
 }

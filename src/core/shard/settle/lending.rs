@@ -36,14 +36,14 @@ impl Context<'_> {
 }
 
 /// Lets a job that is about to start read from the journal cache.
-pub(super) fn lend_cache(log: &mut Log, job: &mut Job, step_items: usize) {
+pub(super) fn lend_cache(log: &mut Log, job: &mut Job, slice_items: usize) {
     if log.journal.older_start().is_none() {
         return;
     }
     match job.task.journal_read() {
         Some(positions) => job.borrow_entries(log.journal.lend(positions)),
         None => {
-            let blocks = job.task.blocks_copied(step_items.saturating_mul(STEPS_MAX));
+            let blocks = job.task.blocks_copied(slice_items.saturating_mul(STEPS_MAX));
             job.borrow_blocks(cached_blocks(log, blocks));
         }
     }

@@ -14,7 +14,7 @@ use crate::dense::block::bytes_of;
 use crate::dense::manifest::File;
 use crate::dense::{Block, Class};
 use crate::shard::settle::context::Context;
-use crate::shard::settle::lanes::{Lanes, Proposal};
+use crate::shard::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::settle::rewrites;
 use crate::shard::settle::tiering::leaves_disk_soon;
 use hutong_protocol::limits::{DENSE_MERGE_FILES, KEPT_SMALL_BLOCKS_MAX, SMALL_BLOCK_BYTES};
@@ -58,16 +58,16 @@ impl Merger {
     pub fn propose(
         &mut self,
         context: &mut Context<'_>,
-        lanes: &Lanes,
+        job_slots: &JobSlots,
         to_erase: &BTreeSet<DenseId>,
         is_deadline_waiting: bool,
     ) -> Option<Proposal> {
-        if let Some(file) = self.wasteful_file(context, lanes, to_erase) {
+        if let Some(file) = self.wasteful_file(context, job_slots, to_erase) {
             copy_file(context, file)
-        } else if let Some(files) = thin_files(context, lanes) {
+        } else if let Some(files) = thin_files(context, job_slots) {
             copy_blocks(context, &files, |_, _, _| true, false)
         } else {
-            self.thin_out(context, lanes, is_deadline_waiting)
+            self.thin_out(context, job_slots, is_deadline_waiting)
         }
     }
 
@@ -75,10 +75,10 @@ impl Merger {
     pub fn propose_shrinking(
         &mut self,
         context: &mut Context<'_>,
-        lanes: &Lanes,
+        job_slots: &JobSlots,
         to_erase: &BTreeSet<DenseId>,
     ) -> Option<Proposal> {
-        let file = self.wasteful_file(context, lanes, to_erase)?;
+        let file = self.wasteful_file(context, job_slots, to_erase)?;
         copy_file(context, file)
     }
 
@@ -100,7 +100,7 @@ impl Merger {
     fn wasteful_file(
         &mut self,
         context: &Context<'_>,
-        lanes: &Lanes,
+        job_slots: &JobSlots,
         to_erase: &BTreeSet<DenseId>,
     ) -> Option<DenseId> {
         let (now, is_disk_full) = (context.now.time, context.is_disk_full());
@@ -118,14 +118,14 @@ impl Merger {
                 && file.flaws.is_empty()
         });
         let (id, file) = wasteful.min_by_key(|(_, file)| file.live_bytes)?;
-        lanes.may_have_room(file.live_bytes, now).then_some(*id)
+        job_slots.may_have_room(file.live_bytes, now).then_some(*id)
     }
 
     /// Proposes to copy the small or compacted blocks out of the oldest kept segment that has any.
     fn thin_out(
         &mut self,
         context: &mut Context<'_>,
-        lanes: &Lanes,
+        job_slots: &JobSlots,
         is_deadline_waiting: bool,
     ) -> Option<Proposal> {
         let now = context.now.time;
@@ -142,7 +142,9 @@ impl Merger {
             let has_blocks_to_copy = run_bytes > 0
                 || file.class == Class::SegmentWithCompacted
                 || excess_blocks(file) > 0;
-            has_blocks_to_copy && file.flaws.is_empty() && lanes.may_have_room(file.live_bytes, now)
+            has_blocks_to_copy
+                && file.flaws.is_empty()
+                && job_slots.may_have_room(file.live_bytes, now)
         })?;
         let has_compacted = file.class == Class::SegmentWithCompacted;
         let has_excess_blocks = excess_blocks(file) > 0;
@@ -193,7 +195,7 @@ fn frees_over(part: u64, file: &File) -> bool {
 
 /// The oldest thin files of one class and a similar size, if there are enough for a merge. This is
 /// size-tiered merging: a byte is only copied again when its file grows several times over.
-fn thin_files(context: &Context<'_>, lanes: &Lanes) -> Option<Vec<DenseId>> {
+fn thin_files(context: &Context<'_>, job_slots: &JobSlots) -> Option<Vec<DenseId>> {
     if context.is_disk_full() {
         return None;
     }
@@ -203,14 +205,14 @@ fn thin_files(context: &Context<'_>, lanes: &Lanes) -> Option<Vec<DenseId>> {
         let small_bytes = match file.class {
             // Files of compacted topics are only merged while they are smaller than those that
             // compaction writes. Larger files would need more disk space to be compacted again.
-            Class::Compacted => SMALL_FILE_BYTES.min(rewrites::piece_bytes(context)),
+            Class::Compacted => SMALL_FILE_BYTES.min(rewrites::output_bytes(context)),
             _ => SMALL_FILE_BYTES,
         };
         let thin_below = small_bytes.max(file.live_blocks * SMALL_BLOCK_BYTES);
         if file.live_bytes < thin_below.min(LARGE_FILE_BYTES)
             && !file.class.is_kept()
             && file.flaws.is_empty()
-            && lanes.may_have_room(file.live_bytes * growth, context.now.time)
+            && job_slots.may_have_room(file.live_bytes * growth, context.now.time)
         {
             let magnitude = (file.live_bytes / (64 << 10)).max(1).ilog(growth);
             by_size_and_class.entry((magnitude, file.class)).or_default().push(*id);

@@ -15,7 +15,7 @@
 //! They share these files:
 //!
 //! - `context`: the group, and the parts of the shard that the work needs
-//! - `lanes`: proposals, and the job slots in which jobs run
+//! - `job_slots`: proposals, and the job slots in which jobs run
 //! - `lending`: lets a job read from the journal cache
 //! - `pauses`: how long work waits after a failure
 //! - `ages`: how old the records are that wait for `max.compaction.lag.ms`
@@ -30,9 +30,9 @@ mod ages;
 mod compaction;
 mod context;
 mod erasing;
+mod job_slots;
 mod journal_claims;
 mod keeping;
-mod lanes;
 mod lending;
 mod merging;
 mod pauses;

@@ -6,7 +6,7 @@ use crate::dense::jobs::rewrite::{Rewrite, Source};
 use crate::dense::jobs::{NewFile, Task};
 use crate::dense::{Block, Class};
 use crate::shard::settle::context::Context;
-use crate::shard::settle::lanes::{NewJob, Proposal};
+use crate::shard::settle::job_slots::{NewJob, Proposal};
 use hutong_protocol::model::ids::PartitionKey;
 
 /// Retention deletes whole blocks. So a merged block spans at most its topic's retention time and
@@ -14,11 +14,11 @@ use hutong_protocol::model::ids::PartitionKey;
 const BLOCKS_PER_RETENTION: i64 = 8;
 /// Compaction's output files have the size of a segment divided by this number. That is what a full
 /// disk keeps in reserve.
-const PIECES_PER_SEGMENT: u64 = 4;
+const OUTPUT_FILES_PER_SEGMENT: u64 = 4;
 
 /// The size of the files that compaction writes.
-pub(super) fn piece_bytes(context: &Context<'_>) -> u64 {
-    context.config.segment_bytes / PIECES_PER_SEGMENT
+pub(super) fn output_bytes(context: &Context<'_>) -> u64 {
+    context.config.segment_bytes / OUTPUT_FILES_PER_SEGMENT
 }
 
 /// Describes these blocks of a partition as the input of a job, with the limits on merging them.

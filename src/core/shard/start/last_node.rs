@@ -19,7 +19,7 @@ use crate::replica::vote::VOTE_FILE_BYTES;
 use crate::replica::{Members, Vote};
 use crate::shard::log::checkpoint::{Checkpoint, Owner};
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Undecodable};
-use crate::shard::log::marker::is_marker;
+use crate::shard::log::in_progress::is_in_progress_file;
 use crate::shard::log::states::StateKind;
 use crate::shard::log::transactions::apply_edges;
 use crate::shard::start::fence::fence;
@@ -254,7 +254,8 @@ impl LastNode<'_> {
     ) -> Result<Journals, String> {
         // A group that was still installing a snapshot has no usable data.
         let is_here = |files: &&GroupFiles| {
-            files.group == CATALOG_GROUP || !files.checkpoint.as_deref().is_some_and(is_marker)
+            files.group == CATALOG_GROUP
+                || !files.checkpoint.as_deref().is_some_and(is_in_progress_file)
         };
         let unknown = |group: RaftGroupId, entry: Undecodable| {
             format!("Raft group {group}: {entry}. Use the release that has written it")

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use crate::metadata::placement::coordinator_of;
 use crate::metadata::{Catalog, Command, Handover, Move, MoveChange};
-use crate::moves::{Arrival, Seal};
+use crate::moves::{Arrival, Fence};
 use crate::partition::Partition;
 use crate::shard::log::checkpoint::Checkpoint;
-use crate::shard::peers::cut::Indexes;
+use crate::shard::peers::backup_point::Indexes;
 use crate::transactions::{Opened, Producer, Record};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::LogIndex;
@@ -19,7 +19,7 @@ use hutong_protocol::model::time::Wallclock;
 pub enum Unusable {
     /// A partition moved just as the backup point was taken. Another backup may avoid this.
     #[error("partition {number} of topic {topic} moved just as the journals were cut: try again")]
-    MovedAtCut { topic: String, number: usize },
+    MovedAtPoint { topic: String, number: usize },
     #[error("{0}")]
     Other(String),
 }
@@ -62,7 +62,7 @@ pub(super) fn end_moves(
 ) -> Result<(), Unusable> {
     let late = arrived_behind(catalog, |group| until.get(&group).copied());
     if let Some((topic, number)) = late.into_iter().next() {
-        return Err(Unusable::MovedAtCut { topic, number });
+        return Err(Unusable::MovedAtPoint { topic, number });
     }
     if until.is_empty() {
         let finished = catalog.moves().filter_map(|moving| finish(moving, groups, catalog));
@@ -113,15 +113,15 @@ fn finish(moving: &Move, groups: &Groups, catalog: &Catalog) -> Option<Command> 
     else {
         return None;
     };
-    let image_end = epochs.end;
+    let state_snapshot_end = epochs.end;
     let end_in = |group: &Checkpoint, key| group.partitions.by_key(key).map(Partition::log_end);
     // A source partition that is still fenced only has transaction markers after the end of its
     // state snapshot. Those don't count.
-    let is_sealed =
-        source.stores.moves.seals().get(&from) == Some(&Seal { copy, attempt: adopted });
+    let is_fenced =
+        source.stores.moves.fences().get(&from) == Some(&Fence { copy, attempt: adopted });
     let source_end =
-        end_in(source, from).map(|end| if is_sealed { end.min(image_end) } else { end });
-    let has_more = source_end <= Some(image_end) && source_end < end_in(target, copy);
+        end_in(source, from).map(|end| if is_fenced { end.min(state_snapshot_end) } else { end });
+    let has_more = source_end <= Some(state_snapshot_end) && source_end < end_in(target, copy);
     let handover =
         Handover { source_term: source.applied.term, target_term, arrived: target.applied.index };
     has_more.then_some(Command::Move(MoveChange::Finish { copy, attempt, handover }))

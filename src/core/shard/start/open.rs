@@ -19,14 +19,14 @@ use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::LogParts;
 use crate::shard::log::checkpoint::{self, Checkpoint, CheckpointState, Owner};
 use crate::shard::log::entry::{AppendedEntry, ControlItem};
-use crate::shard::log::marker::is_marker;
+use crate::shard::log::in_progress::is_in_progress_file;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::replay::replay;
 use crate::shard::log::settled::Settled;
 use crate::shard::log::states::Stores;
 use crate::shard::repair::at_start::{self, Believed, DamageAtStart, Doubt};
 use crate::shard::replication::RaftGroup;
-use crate::shard::replication::snapshot_transfer::fill::Filling;
+use crate::shard::replication::snapshot_transfer::install::SnapshotInstall;
 use crate::shard::start::loss::{CURE_ALONE, Loss, loss_of, vote_of};
 use crate::shard::start::owner;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
@@ -67,7 +67,7 @@ pub(crate) fn open_group(
         let line = format!("Raft group {group}: dense file {file} can't be read: {why}");
         opened.notes.push((LogLevel::Info, line));
     }
-    if !opened.group.is_filling() {
+    if !opened.group.is_installing() {
         settled.adopt(&opened.group.log.partitions, &opened.group.log.stores.packs);
     }
     opened.group.log.settled = settled;
@@ -94,27 +94,32 @@ fn open_journal(
     source: &mut dyn SegmentSource,
 ) -> Result<Opened, String> {
     let group = files.group;
-    if files.checkpoint.as_deref().is_some_and(is_marker) {
+    if files.checkpoint.as_deref().is_some_and(is_in_progress_file) {
         let why = "what this node had of it was given up";
-        return Ok(open_filling(config, files, LogLevel::Info, why));
+        return Ok(open_installing(config, files, LogLevel::Info, why));
     }
     if files.wants_snapshot {
         let why = "the other nodes have let go of what is damaged here";
-        return Ok(open_filling(config, files, LogLevel::Info, why));
+        return Ok(open_installing(config, files, LogLevel::Info, why));
     }
     let found = match replay_group(config.node, config.segment_bytes, files, source) {
         Ok(found) => found,
         // Without the vote file, the leftovers of truncated entries look like damage. So the group
         // waits for a snapshot.
         Err(_) if vote_of(files).is_err() && !config.is_alone() => {
-            return Ok(open_filling(config, files, LogLevel::Error, &Loss::Vote.to_string()));
+            return Ok(open_installing(config, files, LogLevel::Error, &Loss::Vote.to_string()));
         }
         Err(_)
             if files.checkpoint.is_some()
                 && checkpoint_of(files).is_err()
                 && !config.is_alone() =>
         {
-            return Ok(open_filling(config, files, LogLevel::Error, &Loss::Checkpoint.to_string()));
+            return Ok(open_installing(
+                config,
+                files,
+                LogLevel::Error,
+                &Loss::Checkpoint.to_string(),
+            ));
         }
         Err(why) => return Err(refusal(config, group, &why)),
     };
@@ -136,7 +141,9 @@ fn open_journal(
         Some(loss) if config.is_alone() => {
             return Err(refusal(config, group, &format!("Raft group {group}: {loss}")));
         }
-        Some(loss) => return Ok(open_filling(config, files, LogLevel::Error, &loss.to_string())),
+        Some(loss) => {
+            return Ok(open_installing(config, files, LogLevel::Error, &loss.to_string()));
+        }
     }
     Ok(open_replayed(config, files, found, members, notes))
 }
@@ -280,8 +287,8 @@ fn start_replica(
 /// Opens a group that must install a snapshot. Either the node stopped during an installation,
 /// which an in-progress file shows, or the group's files are damaged or lost. Only the group's vote
 /// is kept, unless that is lost, too.
-fn open_filling(config: &ShardConfig, files: &GroupFiles, level: LogLevel, why: &str) -> Opened {
-    let marker = files.checkpoint.as_deref().filter(|file| is_marker(file));
+fn open_installing(config: &ShardConfig, files: &GroupFiles, level: LogLevel, why: &str) -> Opened {
+    let in_progress_file = files.checkpoint.as_deref().filter(|file| is_in_progress_file(file));
     let vote_file = vote_of(files).unwrap_or_else(VoteFile::forgotten);
     let (id, cache_bytes) = (files.group, config.journal_cache_bytes);
     let segments = Segments::new(config.segment_bytes, SegmentId(0), SegmentId(0));
@@ -302,7 +309,7 @@ fn open_filling(config: &ShardConfig, files: &GroupFiles, level: LogLevel, why: 
     });
     group.log.journal.cluster_tag = tag_to_write(config);
     group.log.journal.set_sizes(config.first_journal_sizes());
-    group.filling = Some(Box::new(Filling::found(&files.segments, marker)));
+    group.install = Some(Box::new(SnapshotInstall::found(&files.segments, in_progress_file)));
     let note =
         format!("Raft group {id}: {why}: it takes no part in the group until it has a snapshot");
     Opened { group, catalog: None, notes: vec![(level, note)] }
@@ -469,7 +476,7 @@ pub fn damage_at_start(
 /// The state where replay begins: the checkpoint, or that of a new group.
 fn checkpoint_of(files: &GroupFiles) -> Result<Checkpoint, String> {
     let problem = match &files.checkpoint {
-        Some(bytes) if is_marker(bytes) => {
+        Some(bytes) if is_in_progress_file(bytes) => {
             let why = checkpoint::decode(bytes).err().unwrap_or_default();
             return Err(format!("Raft group {}: {why}", files.group));
         }
@@ -538,9 +545,9 @@ mod tests {
     use crate::replica::Vote;
     use crate::shard::boundary::config::tests::config;
     use crate::shard::boundary::request_ids::ReplyTo;
-    use crate::shard::log::marker::marker;
-    use crate::shard::peers::snapshot_wire::{Offer, Standing};
-    use crate::shard::replication::snapshot_transfer::fill::FillWork;
+    use crate::shard::log::in_progress::in_progress_file;
+    use crate::shard::peers::snapshot_wire::{Offer, ReplicaStatus};
+    use crate::shard::replication::snapshot_transfer::install::InstallWork;
     use hutong_protocol::duplex::Serial;
     use hutong_protocol::model::ids::ConnectionId;
     use hutong_protocol::model::position::LogIndex;
@@ -553,7 +560,7 @@ mod tests {
         let mut vote = vec![0; slot.len()];
         vote.extend(slot);
         let group = RaftGroupId(0);
-        let checkpoint = Some(marker(RaftGroupId(0), None));
+        let checkpoint = Some(in_progress_file(RaftGroupId(0), None));
         let files = GroupFiles { vote, checkpoint, ..GroupFiles::new(group) };
         open_group(&config, &files, &mut NothingWritten).expect("it opens").group
     }
@@ -561,8 +568,8 @@ mod tests {
     #[test]
     fn a_member_without_a_journal_takes_no_offer_of_who_led_before() {
         let mut group = emptied(Term(9));
-        let empty = Standing::Empty { term: Term(9), given_up: None };
-        assert_eq!(group.standing(), empty);
+        let empty = ReplicaStatus::Empty { term: Term(9), discarded: None };
+        assert_eq!(group.status(), empty);
         let start = Position(SEGMENT_HEADER_BYTES);
         let until = Chain { index: LogIndex(20), term: Term(5), crc: 1, end: Position(20 << 12) };
         let offer = |term| Offer { start, until, checkpoint_bytes: 10, term: Term(term) };
@@ -570,20 +577,20 @@ mod tests {
         let reply = ReplyTo { connection, serial, at_once: true };
         // This leader may lack entries that were acknowledged here in term 9.
         let work = group.on_offer(NodeId(0), offer(8), reply, Time(0));
-        let refused = |work: &FillWork| match work {
-            FillWork::Answer { to, standing } => *to == reply && *standing == empty,
+        let refused = |work: &InstallWork| match work {
+            InstallWork::Answer { to, status } => *to == reply && *status == empty,
             _ => false,
         };
         assert!(matches!(&work[..], [work] if refused(work)), "{work:?}");
         let work = group.on_offer(NodeId(2), offer(9), reply, Time(0));
         assert!(work.is_empty(), "{work:?}");
-        let work = group.fill(Time(0));
-        let taken = |work: &FillWork| match work {
-            FillWork::Answer { standing: Standing::Filling(filled), .. } => {
-                filled.offer == offer(9)
+        let work = group.advance_install(Time(0));
+        let taken = |work: &InstallWork| match work {
+            InstallWork::Answer { status: ReplicaStatus::Installing(progress), .. } => {
+                progress.offer == offer(9)
             }
             _ => false,
         };
-        assert!(matches!(&work[..], [FillWork::Cleared, work] if taken(work)), "{work:?}");
+        assert!(matches!(&work[..], [InstallWork::Cleared, work] if taken(work)), "{work:?}");
     }
 }

@@ -9,7 +9,7 @@ use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::format::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::shard::log::checkpoint::{self, Owner};
-use crate::shard::log::marker;
+use crate::shard::log::in_progress;
 
 /// Checks that a group's checkpoint and segments belong to `expected`. If that names no cluster,
 /// the files must agree on one.
@@ -31,8 +31,9 @@ pub(super) fn check_journal(
         }
     }
     let bytes = files.checkpoint.as_deref().unwrap_or_default();
-    let of_marker = |group| Owner { group, cluster_tag: ClusterTag::NONE };
-    let found = checkpoint::owner_of(bytes).or(marker::group_of(bytes).map(of_marker));
+    let of_in_progress_file = |group| Owner { group, cluster_tag: ClusterTag::NONE };
+    let found =
+        checkpoint::owner_of(bytes).or(in_progress::group_of(bytes).map(of_in_progress_file));
     found.map_or(Ok(()), |found| check(&mut expected, found, "the checkpoint"))
 }
 

@@ -2,8 +2,8 @@
 //! offsets, finished records of queues, and the deletion of records that were read.
 //!
 //! The results that consumers have produced for that progress may lie after the end of another
-//! journal in the backup (`peers/cut` explains why). Without the progress, consumers do that work
-//! again, as if they had crashed.
+//! journal in the backup (`peers/backup_point` explains why). Without the progress, consumers do
+//! that work again, as if they had crashed.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -11,7 +11,7 @@ use crate::coordinator;
 use crate::queues::Record;
 use crate::shard::log::entry::{AppendedEntry, ControlItem};
 use crate::shard::log::states::{Decided, StateKind, Stores};
-use crate::shard::peers::cut::Indexes;
+use crate::shard::peers::backup_point::Indexes;
 use crate::transactions::KnownEnds;
 use hutong_protocol::model::codec::DecodeError;
 use hutong_protocol::model::ids::RaftGroupId;
@@ -117,10 +117,10 @@ mod tests {
     use hutong_protocol::model::ids::PartitionKey;
 
     #[test]
-    fn a_queue_that_is_copied_during_a_cut_is_left_out_as_a_whole() {
+    fn a_queue_that_is_copied_at_a_backup_point_is_left_out_as_a_whole() {
         let [own, copy] =
             [1, 2].map(|subscription| QueueId { partition: PartitionKey(0), subscription });
-        let begin = |id| Record::Begin { id, number: 1, lanes: 1, offset: 0 };
+        let begin = |id| Record::Begin { id, number: 1, levels: 1, offset: 0 };
         let change = |id| Record::Change(id, vec![(0, Edit::Next(9))]);
         let mark = Record::Copied(copy, Copied { print: 9, number: 1, has_run: false });
         let mut all = Vec::new();

@@ -25,7 +25,7 @@ const FIRST_USER_PAUSE: Duration = Duration::from_millis(200);
 
 /// A shard's progress in applying the catalog's users, ACLs and quotas, and in checking logins.
 #[derive(Default)]
-pub(crate) struct AccessUpkeep {
+pub(crate) struct AccessMaintenance {
     /// The version of users, ACLs and quotas when the sessions were last compared with them.
     followed: Option<u64>,
     /// The warning about users and ACLs that was logged last.
@@ -173,7 +173,7 @@ impl Shard {
 
     /// Runs the pending work on sessions, quotas and the audit log, if there is any.
     #[inline]
-    pub(crate) fn tend_access(&mut self, now: Now) {
+    pub(crate) fn poll_access(&mut self, now: Now) {
         let is_idle = self.access.followed == Some(self.control.catalog.access().version)
             && self.config.access.first_user.is_none()
             && !self.sessions.has_denials()

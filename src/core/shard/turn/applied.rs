@@ -107,7 +107,7 @@ impl Shard {
                 CommandWaiter::ProducerIds => {
                     self.producer_ids.on_block(&done.result, &mut self.connections);
                 }
-                CommandWaiter::Visitor(reply) => self.answer_visitor(reply, &done),
+                CommandWaiter::AdminClient(reply) => self.answer_admin_client(reply, &done),
                 CommandWaiter::FirstUser { at } => self.on_first_user(at, &done.result),
                 CommandWaiter::FirstSettings { at } => self.on_first_settings(at, &done.result),
                 CommandWaiter::Floor { at } => self.on_floor_result(at, &done.result),
@@ -137,6 +137,6 @@ impl Shard {
         }
         let (fetches, mut context) = self.fetching();
         fetches.advance(now.time, &mut context);
-        self.again |= self.fetches.tend_lead_checks(&mut self.groups);
+        self.again |= self.fetches.poll_read_index_checks(&mut self.groups);
     }
 }

@@ -15,7 +15,7 @@ use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::cluster::reports::REPORT_LIFE;
 use crate::shard::cluster::traffic_window::TrafficWindow;
 use crate::shard::moving::sizes;
-use crate::shard::peers::pulse::{BALANCER_MOVES_MAX, BalancerMove};
+use crate::shard::peers::stats::{BALANCER_MOVES_MAX, BalancerMove};
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
@@ -54,7 +54,7 @@ type Plan = Vec<(Command, Vec<BalancerMove>)>;
 
 impl Shard {
     /// Measures the traffic, and acts if a shard has been overloaded for long enough.
-    pub(super) fn tend_balancer(&mut self, now: Now) {
+    pub(super) fn poll_balancer(&mut self, now: Now) {
         let decides = self.groups.leads_catalog()
             && self.state == State::Serving
             && self.balance_mode() > BalanceMode::Off
@@ -175,7 +175,7 @@ impl Shard {
     /// Plans to move leaderships away from the overloaded shards. `None` if no such move helps.
     fn plan_leaders(&self, overloads: &[Overload], loads: &Loads, now: Now) -> Option<Plan> {
         let layout = Some(self.control.catalog.layout()).filter(|_| self.cluster.has_others())?;
-        let may_move = |group, _, to| self.is_fit(group, to);
+        let may_move = |group, _, to| self.is_healthy(group, to);
         let LeaderPlan { next, causes } = layout.plan_for(overloads, loads, &may_move)?;
         let moves = causes.into_iter().filter_map(|(group, overload)| {
             let (from, to) = (layout.first(group)?, next.first(group)?);
@@ -196,13 +196,14 @@ impl Shard {
         }
         let catalog = &self.control.catalog;
         let layout = &catalog.layout().with_own_shards(self.config.shards);
-        let others = self.cluster.others().filter_map(|node| self.links.news_of(node));
-        let others = others.flat_map(|news| news.partitions.iter().copied());
+        let others = self.cluster.others().filter_map(|node| self.links.gossip_of(node));
+        let others = others.flat_map(|gossip| gossip.partitions.iter().copied());
         let mut busiest = Vec::from_iter(self.reports.own_partitions().chain(others));
         // Both the former and the present leader may have reported a partition.
         busiest.sort_by_key(|load| load.key);
         busiest.dedup_by_key(|load| load.key);
-        let may_take = |group| layout.holders(group).iter().all(|node| self.is_fit(group, *node));
+        let may_take =
+            |group| layout.holders(group).iter().all(|node| self.is_healthy(group, *node));
         let measured =
             Measured { layout, overloads, loads, busiest: &busiest, may_take: &may_take };
         let command = |Relief { topic, partition, from, to, bytes_per_second, cause }| {
@@ -234,7 +235,7 @@ impl Shard {
     }
 
     /// Whether a node's replica of a group may get more work: it is in sync, and has disk space.
-    fn is_fit(&self, group: RaftGroupId, node: NodeId) -> bool {
+    fn is_healthy(&self, group: RaftGroupId, node: NodeId) -> bool {
         self.cluster.is_in_sync(group, node) && self.has_space(node)
     }
 
@@ -242,7 +243,7 @@ impl Shard {
     fn has_space(&self, node: NodeId) -> bool {
         match node == self.config.node {
             true => !self.own_room().lacks_space,
-            false => self.links.news_of(node).is_some_and(|news| !news.room.lacks_space),
+            false => self.links.gossip_of(node).is_some_and(|gossip| !gossip.room.lacks_space),
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::shard::Shard;
 use crate::shard::boundary::bucket::BucketEvent;
 use crate::shard::clients::fetch::PackReadFailure;
 use crate::shard::log::packed::Loss;
-use crate::shard::peers::visit::Visit;
+use crate::shard::peers::admin_call::AdminCall;
 use crate::shard::settle::Scheduler;
 use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId};
 use hutong_protocol::model::time::Now;
@@ -67,10 +67,10 @@ impl Shard {
                     scheduler.tiering.append(context, &Record::Owner(owner))
                 });
             }
-            BucketEvent::WantsEvidence => self.want_evidence(now.time),
-            BucketEvent::Visit(bytes) => {
-                if let Ok(visit) = Visit::decode(&bytes) {
-                    self.obey_backup(&visit, OWN_BACKUP, now);
+            BucketEvent::WantsBarrierProof => self.want_proof(now.time),
+            BucketEvent::AdminCall(bytes) => {
+                if let Ok(call) = AdminCall::decode(&bytes) {
+                    self.obey_backup(&call, OWN_BACKUP, now);
                 }
             }
         }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use hutong_memory::disk_memory::drain_surplus_regions;
+use hutong_memory::disk_memory::drain_surplus_arenas;
 
 use crate::journal::Journal;
 use crate::journal::cache::Claim;
@@ -35,7 +35,7 @@ const DRAIN_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The memory limit for a shard's older entries, and the state of enforcing it.
 #[derive(Debug)]
-pub(crate) struct CacheUpkeep {
+pub(crate) struct CacheMaintenance {
     pub limit: CacheLimit,
     pub due: Option<Time>,
     needs: Needs,
@@ -50,10 +50,10 @@ pub(crate) struct CacheUpkeep {
     began: Time,
 }
 
-impl CacheUpkeep {
+impl CacheMaintenance {
     /// A shard keeps no older entries until the node gives it memory for them.
-    pub fn new(now: Time) -> CacheUpkeep {
-        CacheUpkeep {
+    pub fn new(now: Time) -> CacheMaintenance {
+        CacheMaintenance {
             limit: CacheLimit::default(),
             due: None,
             needs: Needs::default(),
@@ -85,7 +85,7 @@ impl CacheUpkeep {
 
 impl Shard {
     /// Evicts the older entries that nobody wants or that exceed the limit, and frees their memory.
-    pub(crate) fn tend_cache(&mut self, now: Now) {
+    pub(crate) fn poll_cache(&mut self, now: Now) {
         let CacheLimit { bytes, age } = self.cache.limit;
         self.fetches.known_readers.age = age;
         if bytes < std::mem::replace(&mut self.cache.checked_bytes, bytes) {
@@ -93,13 +93,13 @@ impl Shard {
         }
         let (review, now) = (self.review_cache(now), now.time);
         let is_within_limit = self.evict_older(now);
-        let mut has_loans = false;
+        let mut has_lent_buffers = false;
         for group in self.groups.iter_mut() {
-            has_loans |= group.log.journal.tend_lendings();
+            has_lent_buffers |= group.log.journal.poll_lendings();
         }
-        let next_step = if is_within_limit { self.drain_regions(now) } else { Some(now) };
-        let loans = has_loans.then(|| now + CHECK_INTERVAL);
-        self.cache.due = [review, next_step, loans].into_iter().flatten().min();
+        let next_step = if is_within_limit { self.drain_arenas(now) } else { Some(now) };
+        let recall_check = has_lent_buffers.then(|| now + CHECK_INTERVAL);
+        self.cache.due = [review, next_step, recall_check].into_iter().flatten().min();
     }
 
     /// Runs the next time slice of the scan in `cache_needs`, unless it is too early. Returns the
@@ -117,7 +117,7 @@ impl Shard {
     }
 
     fn take_review_step(&mut self, now: Now) {
-        let mut budget = self.config.step_items;
+        let mut budget = self.config.slice_items;
         while let Some((id, slots)) =
             self.cache.needs.next_slots(&self.groups, &mut budget, now.time)
         {
@@ -179,10 +179,10 @@ impl Shard {
     /// Copies entries out of the arenas that are returned to the operating system. The entries of a
     /// quiet journal stay longer than their neighbours in memory, and each would pin a huge page.
     /// Returns when to call this function again.
-    fn drain_regions(&mut self, now: Time) -> Option<Time> {
-        let CacheUpkeep { drains, unmoved, .. } = &mut self.cache;
+    fn drain_arenas(&mut self, now: Time) -> Option<Time> {
+        let CacheMaintenance { drains, unmoved, .. } = &mut self.cache;
         if unmoved.is_empty() && drains.pop_if(|due| *due <= now).is_some() {
-            drain_surplus_regions();
+            drain_surplus_arenas();
             unmoved.extend(self.groups.iter().map(|group| (group.log.id, Position(0))));
         }
         let Some((id, from)) = unmoved.pop() else { return drains.last().copied() };

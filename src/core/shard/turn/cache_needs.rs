@@ -71,13 +71,13 @@ pub(super) struct Needs {
     /// The next time slice doesn't run before this time.
     pub not_before: Time,
     /// The scan of the group that the running round has reached. `None` between rounds.
-    visit: Option<Visit>,
+    scan: Option<Scan>,
     histories: BTreeMap<RaftGroupId, History>,
 }
 
 /// The results of scanning one group's partitions, so far.
 #[derive(Debug)]
-struct Visit {
+struct Scan {
     group: RaftGroupId,
     /// The slot of the next partition to scan.
     slot: usize,
@@ -118,7 +118,7 @@ impl Needs {
     /// entries wait for their readers.
     pub fn deadline(&self, are_entries_waiting: bool) -> Time {
         let interval = if are_entries_waiting { WAITING_INTERVAL } else { IDLE_INTERVAL };
-        if self.visit.is_some() { self.not_before } else { self.not_before + interval }
+        if self.scan.is_some() { self.not_before } else { self.not_before + interval }
     }
 
     /// Returns the next partitions to scan, and subtracts their number from the time slice's
@@ -131,35 +131,35 @@ impl Needs {
     ) -> Option<(RaftGroupId, Range<usize>)> {
         self.not_before = now + STEP_PAUSE;
         let slot_count = |id| groups.get(id).map(|group| group.log.partitions.slot_count());
-        if self.visit.as_ref().is_none_or(|it| it.is_over || slot_count(it.group).is_none()) {
-            self.visit_next(groups);
+        if self.scan.as_ref().is_none_or(|it| it.is_over || slot_count(it.group).is_none()) {
+            self.scan_next(groups);
         }
-        let Some(visit) = &mut self.visit else {
+        let Some(scan) = &mut self.scan else {
             self.not_before = now + ROUND_PAUSE;
             self.histories.retain(|id, _| groups.get(*id).is_some());
             return None;
         };
-        let count = slot_count(visit.group).filter(|_| *budget > 0)?;
-        let first = visit.slot.min(count);
-        visit.slot = count.min(first.saturating_add(*budget));
-        visit.is_over = visit.slot == count;
-        *budget -= visit.slot - first;
-        Some((visit.group, first..visit.slot))
+        let count = slot_count(scan.group).filter(|_| *budget > 0)?;
+        let first = scan.slot.min(count);
+        scan.slot = count.min(first.saturating_add(*budget));
+        scan.is_over = scan.slot == count;
+        *budget -= scan.slot - first;
+        Some((scan.group, first..scan.slot))
     }
 
     /// Whether a round has begun and not ended.
     pub fn is_in_round(&self) -> bool {
-        self.visit.is_some()
+        self.scan.is_some()
     }
 
     /// Begins to scan the next group in the order of their ids, if there is one.
-    fn visit_next(&mut self, groups: &RaftGroups) {
-        let last = self.visit.take().map(|visit| visit.group);
+    fn scan_next(&mut self, groups: &RaftGroups) {
+        let last = self.scan.take().map(|scan| scan.group);
         let later = groups.iter().filter(|group| Some(group.log.id) > last);
         let Some(RaftGroup { log, .. }) = later.min_by_key(|group| group.log.id) else { return };
         let (history, leads) = (self.histories.entry(log.id).or_default(), log.replica.is_leader());
         let end = log.applied().end;
-        self.visit = Some(Visit {
+        self.scan = Some(Scan {
             group: log.id,
             slot: 0,
             is_over: false,
@@ -186,27 +186,27 @@ impl Needs {
         connections: &Connections,
         now: Time,
     ) {
-        let (Some(visit), start) = (&mut self.visit, log.journal.cache_start()) else { return };
+        let (Some(scan), start) = (&mut self.scan, log.journal.cache_start()) else { return };
         for partition in log.partitions.within(slots) {
             // Nobody can read a topic in the trash.
             if catalog.trash().partition(partition.key).is_some() {
                 continue;
             }
-            if visit.is_deposed {
+            if scan.is_deposed {
                 readers.forget(partition.key);
             }
             let first_live = partition.index.first_cached(partition.log_start(), start);
-            visit.first_live = visit.first_live.min(first_live.unwrap_or(NOWHERE));
+            scan.first_live = scan.first_live.min(first_live.unwrap_or(NOWHERE));
             let (runs, bytes) = partition.index.recent_runs();
-            visit.recent_runs += runs;
-            visit.recent_bytes += bytes;
-            visit.small_bytes += if bytes < (runs * SMALL_RUN_BYTES) as u64 { bytes } else { 0 };
+            scan.recent_runs += runs;
+            scan.recent_bytes += bytes;
+            scan.small_bytes += if bytes < (runs * SMALL_RUN_BYTES) as u64 { bytes } else { 0 };
             match readers.review(partition, start, connections, now) {
                 Some(first) => {
-                    visit.has_readers = true;
-                    visit.first_to_read = visit.first_to_read.min(first.unwrap_or(NOWHERE));
+                    scan.has_readers = true;
+                    scan.first_to_read = scan.first_to_read.min(first.unwrap_or(NOWHERE));
                 }
-                None => visit.unread_bytes += bytes,
+                None => scan.unread_bytes += bytes,
             }
         }
     }
@@ -222,27 +222,27 @@ impl Needs {
         age: Option<Duration>,
         now: Time,
     ) -> Option<Wanted> {
-        let visit = self.visit.as_mut()?;
-        visit.first_to_upload = visit.first_to_upload.into_iter().chain(to_upload).min();
-        let visit = Some(&*visit).filter(|visit| visit.is_over)?;
-        let (history, journal) = (self.histories.get_mut(&visit.group)?, &group.log.journal);
+        let scan = self.scan.as_mut()?;
+        scan.first_to_upload = scan.first_to_upload.into_iter().chain(to_upload).min();
+        let scan = Some(&*scan).filter(|scan| scan.is_over)?;
+        let (history, journal) = (self.histories.get_mut(&scan.group)?, &group.log.journal);
         let for_members = history.first_for_members(group, age.unwrap_or(JOURNAL_CACHE_AGE), now);
         let (for_records, spare_from) = match age {
-            None => (Some(visit.first_undeleted(journal, now)), None),
+            None => (Some(scan.first_undeleted(journal, now)), None),
             Some(age) => {
-                let unread = history.first_unread(visit, journal, now);
-                let to_copy = history.first_to_copy(visit, journal, size, age, now);
+                let unread = history.first_unread(scan, journal, now);
+                let to_copy = history.first_to_copy(scan, journal, size, age, now);
                 let spare = unread.into_iter().chain(to_copy).min();
-                (visit.first_for_readers(journal, now), spare.map(|at| at.max(visit.first_live)))
+                (scan.first_for_readers(journal, now), spare.map(|at| at.max(scan.first_live)))
             }
         };
-        let for_uploads = visit.first_to_upload.filter(|_| history.leads);
+        let for_uploads = scan.first_to_upload.filter(|_| history.leads);
         let needed_from = for_records.into_iter().chain(for_members).chain(for_uploads).min();
         Some(Wanted { needed_from, spare_from })
     }
 }
 
-impl Visit {
+impl Scan {
     fn first_for_readers(&self, journal: &Journal, now: Time) -> Option<Position> {
         let first = self.has_readers.then_some(self.first_to_read)?;
         let time = journal.time_at(first).unwrap_or(now);
@@ -286,8 +286,8 @@ impl History {
 
     /// The position from which entries stay cached for a consumer that hasn't connected yet. `None`
     /// if no such consumer is expected, not even for future entries.
-    fn first_unread(&mut self, visit: &Visit, journal: &Journal, now: Time) -> Option<Position> {
-        let is_unread = visit.unread_bytes * UNREAD_DIVISOR >= visit.recent_bytes;
+    fn first_unread(&mut self, scan: &Scan, journal: &Journal, now: Time) -> Option<Position> {
+        let is_unread = scan.unread_bytes * UNREAD_DIVISOR >= scan.recent_bytes;
         let is_brisk = journal.recent_time(now) < UNREAD_TIME;
         let since = self.unread_since.unwrap_or(now);
         self.unread_since = (self.leads && is_unread && is_brisk).then_some(since);
@@ -295,7 +295,7 @@ impl History {
             Some(since) if now.since(since) >= UNREAD_PATIENCE => None,
             _ if !self.leads => None,
             _ if is_unread => Some(journal.position_before(now, UNREAD_TIME)),
-            _ => Some(visit.end),
+            _ => Some(scan.end),
         }
     }
 
@@ -304,7 +304,7 @@ impl History {
     /// the journal. It copies the segment if the runs are tiny, or small with much padding.
     fn first_to_copy(
         &mut self,
-        visit: &Visit,
+        scan: &Scan,
         journal: &Journal,
         size: u64,
         age: Duration,
@@ -312,11 +312,11 @@ impl History {
     ) -> Option<Position> {
         let ms = journal.recent_time(now).as_millis() * u128::from(size);
         let until_copy_ms = ms / journal.recent_bytes().max(1) as u128;
-        let length = journal.bytes_between(journal.start(), visit.end.max(journal.start()));
+        let length = journal.bytes_between(journal.start(), scan.end.max(journal.start()));
         let is_padded =
-            100 * visit.recent_bytes < COPIED_BELOW_PERCENT * journal.recent_bytes() as u64;
-        let is_tiny = visit.recent_bytes < (visit.recent_runs * TINY_RUN_BYTES) as u64;
-        if 2 * visit.small_bytes > visit.recent_bytes
+            100 * scan.recent_bytes < COPIED_BELOW_PERCENT * journal.recent_bytes() as u64;
+        let is_tiny = scan.recent_bytes < (scan.recent_runs * TINY_RUN_BYTES) as u64;
+        if 2 * scan.small_bytes > scan.recent_bytes
             && (is_padded || is_tiny)
             && (COPIED_JOURNAL_TIME_MIN.as_millis()..age.as_millis()).contains(&until_copy_ms)
             // If the journal is longer than this, settling is far behind, and caching won't help.

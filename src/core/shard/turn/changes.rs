@@ -8,7 +8,7 @@ use crate::metadata::layout::room::DiskUse;
 use crate::metadata::layout::{GroupState, STILL_NEEDED};
 use crate::metadata::{Layout, Topic};
 use crate::shard::boundary::input::DiskSpace;
-use crate::shard::peers::visit::Change;
+use crate::shard::peers::admin_call::Change;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 

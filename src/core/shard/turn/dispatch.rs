@@ -11,158 +11,213 @@ impl Shard {
     /// Passes a request to its handler. The `match` is exhaustive, so each API must have a handler.
     pub(super) fn dispatch(&mut self, now: Now, attempt: Attempt<'_>, request: Request) {
         let time = now.time;
-        let Attempt { ticket, frame, .. } = attempt;
+        let Attempt { request_context, frame, .. } = attempt;
         match request {
             Request::Fetch(request) => {
-                self.connections.note_reader(ticket, frame);
+                self.connections.note_reader(request_context, frame);
                 let (fetches, mut context) = self.fetching();
-                fetches.on_fetch(time, ticket, &request, &mut context);
+                fetches.on_fetch(time, request_context, &request, &mut context);
                 self.fetches.hurry_followers(&mut self.groups);
             }
             Request::ListOffsets(request) => {
                 let (fetches, mut context) = self.fetching();
-                list_offsets::on_list_offsets(time, ticket, &request, fetches, &mut context);
+                list_offsets::on_list_offsets(
+                    time,
+                    request_context,
+                    &request,
+                    fetches,
+                    &mut context,
+                );
             }
             Request::OffsetForLeaderEpoch(request) => {
                 let (_, mut context) = self.fetching();
-                list_offsets::on_leader_epoch(ticket, &request, &mut context);
+                list_offsets::on_leader_epoch(request_context, &request, &mut context);
             }
             Request::InitProducerId(request) => match &request.transactional_id {
                 Some(id) => self.transacting(now).init(attempt, id, &request),
                 None => {
                     let rights = self.sessions.rights(&self.control.catalog);
-                    self.producer_ids.on_request(time, ticket, rights, &mut self.connections);
+                    self.producer_ids.on_request(
+                        time,
+                        request_context,
+                        rights,
+                        &mut self.connections,
+                    );
                 }
             },
             Request::AddPartitionsToTxn(request) => {
-                self.transacting(now).add_partitions(ticket, &request)
+                self.transacting(now).add_partitions(request_context, &request)
             }
             Request::AddOffsetsToTxn(request) => {
-                self.transacting(now).add_offsets(ticket, &request)
+                self.transacting(now).add_offsets(request_context, &request)
             }
             Request::TxnOffsetCommit(request) => {
                 self.on_transactional_offsets(now, attempt, &request)
             }
             Request::EndTxn(request) => self.transacting(now).end(attempt, &request),
-            Request::WriteTxnMarkers(request) => self.transacting(now).abort(ticket, &request),
-            Request::ListTransactions(request) => self.transacting(now).list(ticket, &request),
+            Request::WriteTxnMarkers(request) => {
+                self.transacting(now).abort(request_context, &request)
+            }
+            Request::ListTransactions(request) => {
+                self.transacting(now).list(request_context, &request)
+            }
             Request::DescribeTransactions(request) => {
-                self.transacting(now).describe(ticket, &request)
+                self.transacting(now).describe(request_context, &request)
             }
             Request::DescribeProducers(request) => {
-                self.transacting(now).describe_producers(ticket, &request)
+                self.transacting(now).describe_producers(request_context, &request)
             }
             Request::JoinGroup(request) => {
-                let client_id = ticket.header.client_id(frame).unwrap_or_default();
-                self.coordination(now).join_group(ticket, client_id, request);
+                let client_id = request_context.header.client_id(frame).unwrap_or_default();
+                self.coordination(now).join_group(request_context, client_id, request);
             }
             Request::ConsumerGroupHeartbeat(request) => {
-                let client_id = ticket.header.client_id(frame).unwrap_or_default();
-                self.coordination(now).consumer_heartbeat(ticket, client_id, &request);
+                let client_id = request_context.header.client_id(frame).unwrap_or_default();
+                self.coordination(now).consumer_heartbeat(request_context, client_id, &request);
             }
-            Request::SyncGroup(request) => self.coordination(now).sync_group(ticket, request),
-            Request::Heartbeat(request) => self.coordination(now).heartbeat(ticket, &request),
-            Request::LeaveGroup(request) => self.coordination(now).leave_group(ticket, &request),
+            Request::SyncGroup(request) => {
+                self.coordination(now).sync_group(request_context, request)
+            }
+            Request::Heartbeat(request) => {
+                self.coordination(now).heartbeat(request_context, &request)
+            }
+            Request::LeaveGroup(request) => {
+                self.coordination(now).leave_group(request_context, &request)
+            }
             Request::OffsetCommit(request) => {
-                self.coordination(now).commit_offsets(ticket, &request)
+                self.coordination(now).commit_offsets(request_context, &request)
             }
-            Request::OffsetFetch(request) => self.coordination(now).fetch_offsets(ticket, request),
+            Request::OffsetFetch(request) => {
+                self.coordination(now).fetch_offsets(request_context, request)
+            }
             Request::OffsetDelete(request) => {
-                self.coordination(now).delete_offsets(ticket, &request)
+                self.coordination(now).delete_offsets(request_context, &request)
             }
             Request::FindCoordinator(request) => {
-                self.coordination(now).find_coordinator(ticket, &request)
+                self.coordination(now).find_coordinator(request_context, &request)
             }
-            Request::ListGroups(request) => self.coordination(now).list_groups(ticket, &request),
+            Request::ListGroups(request) => {
+                self.coordination(now).list_groups(request_context, &request)
+            }
             Request::DescribeGroups(request) => {
-                self.coordination(now).describe_groups(ticket, &request)
+                self.coordination(now).describe_groups(request_context, &request)
             }
             Request::ConsumerGroupDescribe(request) => {
-                self.coordination(now).describe_consumer_groups(ticket, &request)
+                self.coordination(now).describe_consumer_groups(request_context, &request)
             }
-            Request::DeleteGroups(request) => self.delete_groups(now, ticket, &request),
+            Request::DeleteGroups(request) => self.delete_groups(now, request_context, &request),
             Request::ShareGroupHeartbeat(request) => {
-                let client_id = ticket.header.client_id(frame).unwrap_or_default();
-                self.shares(now).share_heartbeat(ticket, client_id, &request);
+                let client_id = request_context.header.client_id(frame).unwrap_or_default();
+                self.shares(now).share_heartbeat(request_context, client_id, &request);
             }
             Request::ShareGroupDescribe(request) => {
-                self.shares(now).describe_share_groups(ticket, &request)
+                self.shares(now).describe_share_groups(request_context, &request)
             }
             Request::ShareFetch(request) => {
-                self.connections.note_reader(ticket, frame);
-                self.shares(now).share_fetch(ticket, Flags::of(&ticket.header, frame), &request);
+                self.connections.note_reader(request_context, frame);
+                self.shares(now).share_fetch(
+                    request_context,
+                    Flags::of(&request_context.header, frame),
+                    &request,
+                );
             }
             Request::ShareAcknowledge(request) => {
                 self.shares(now).share_acknowledge(
-                    ticket,
-                    Flags::of(&ticket.header, frame),
+                    request_context,
+                    Flags::of(&request_context.header, frame),
                     &request,
                 );
             }
             Request::DescribeShareGroupOffsets(request) => {
-                self.shares(now).describe_share_offsets(ticket, &request)
+                self.shares(now).describe_share_offsets(request_context, &request)
             }
             Request::AlterShareGroupOffsets(request) => {
                 self.shares(now);
-                self.admin(now).alter_share_offsets(ticket, &request);
+                self.admin(now).alter_share_offsets(request_context, &request);
             }
             Request::DeleteShareGroupOffsets(request) => {
                 self.shares(now);
-                self.admin(now).delete_share_offsets(ticket, &request);
+                self.admin(now).delete_share_offsets(request_context, &request);
             }
-            Request::ApiVersions(request) => self.admin(now).api_versions(ticket, &request),
-            Request::Metadata(request) => self.admin(now).metadata(ticket, request),
-            Request::DescribeCluster(request) => self.admin(now).describe_cluster(ticket, &request),
+            Request::ApiVersions(request) => {
+                self.admin(now).api_versions(request_context, &request)
+            }
+            Request::Metadata(request) => self.admin(now).metadata(request_context, request),
+            Request::DescribeCluster(request) => {
+                self.admin(now).describe_cluster(request_context, &request)
+            }
             Request::DescribeTopicPartitions(request) => {
-                self.admin(now).describe_topic_partitions(ticket, &request)
+                self.admin(now).describe_topic_partitions(request_context, &request)
             }
-            Request::DescribeQuorum(request) => self.admin(now).describe_quorum(ticket, &request),
-            Request::DescribeLogDirs(request) => self.admin(now).describe_log_dirs(ticket, request),
+            Request::DescribeQuorum(request) => {
+                self.admin(now).describe_quorum(request_context, &request)
+            }
+            Request::DescribeLogDirs(request) => {
+                self.admin(now).describe_log_dirs(request_context, request)
+            }
             Request::AlterReplicaLogDirs(request) => {
-                self.admin(now).alter_replica_log_dirs(ticket, &request)
+                self.admin(now).alter_replica_log_dirs(request_context, &request)
             }
-            Request::CreateTopics(request) => self.admin(now).create_topics(ticket, request),
-            Request::DeleteTopics(request) => self.admin(now).delete_topics(ticket, request),
+            Request::CreateTopics(request) => {
+                self.admin(now).create_topics(request_context, request)
+            }
+            Request::DeleteTopics(request) => {
+                self.admin(now).delete_topics(request_context, request)
+            }
             Request::CreatePartitions(request) => {
-                self.admin(now).create_partitions(ticket, request)
+                self.admin(now).create_partitions(request_context, request)
             }
-            Request::DeleteRecords(request) => self.admin(now).delete_records(ticket, request),
-            Request::DescribeConfigs(request) => self.admin(now).describe_configs(ticket, &request),
+            Request::DeleteRecords(request) => {
+                self.admin(now).delete_records(request_context, request)
+            }
+            Request::DescribeConfigs(request) => {
+                self.admin(now).describe_configs(request_context, &request)
+            }
             Request::ListConfigResources(request) => {
-                self.admin(now).list_config_resources(ticket, &request)
+                self.admin(now).list_config_resources(request_context, &request)
             }
-            Request::AlterConfigs(request) => self.admin(now).alter_configs(ticket, &request),
+            Request::AlterConfigs(request) => {
+                self.admin(now).alter_configs(request_context, &request)
+            }
             Request::IncrementalAlterConfigs(request) => {
-                self.admin(now).incremental_alter_configs(ticket, &request)
+                self.admin(now).incremental_alter_configs(request_context, &request)
             }
             Request::UpdateFeatures(request) => {
-                let wanted = self.admin(now).update_features(ticket, &request);
+                let wanted = self.admin(now).update_features(request_context, &request);
                 if let Some((level, waiter)) = wanted {
                     self.upgrade().raise_level(level, waiter, time);
                 }
             }
-            Request::DescribeAcls(request) => self.admin(now).describe_acls(ticket, &request),
-            Request::CreateAcls(request) => self.admin(now).create_acls(ticket, &request),
-            Request::DeleteAcls(request) => self.admin(now).delete_acls(ticket, &request),
-            Request::SaslHandshake(request) => self.login(now).handshake(ticket, &request),
+            Request::DescribeAcls(request) => {
+                self.admin(now).describe_acls(request_context, &request)
+            }
+            Request::CreateAcls(request) => self.admin(now).create_acls(request_context, &request),
+            Request::DeleteAcls(request) => self.admin(now).delete_acls(request_context, &request),
+            Request::SaslHandshake(request) => self.login(now).handshake(request_context, &request),
             Request::SaslAuthenticate(request) => {
-                self.login(now).authenticate(ticket, &request.auth_bytes)
+                self.login(now).authenticate(request_context, &request.auth_bytes)
             }
             Request::DescribeUserScramCredentials(request) => {
-                self.admin(now).describe_users(ticket, &request)
+                self.admin(now).describe_users(request_context, &request)
             }
             Request::AlterUserScramCredentials(request) => {
-                self.admin(now).alter_users(ticket, &request)
+                self.admin(now).alter_users(request_context, &request)
             }
             Request::DescribeClientQuotas(request) => {
-                self.admin(now).describe_quotas(ticket, &request)
+                self.admin(now).describe_quotas(request_context, &request)
             }
-            Request::AlterClientQuotas(request) => self.admin(now).alter_quotas(ticket, &request),
-            Request::ElectLeaders(request) => self.admin(now).elect_leaders(ticket, &request),
+            Request::AlterClientQuotas(request) => {
+                self.admin(now).alter_quotas(request_context, &request)
+            }
+            Request::ElectLeaders(request) => {
+                self.admin(now).elect_leaders(request_context, &request)
+            }
             Request::AlterPartitionReassignments(request) => {
-                self.admin(now).reassign(ticket, &request)
+                self.admin(now).reassign(request_context, &request)
             }
-            Request::ListPartitionReassignments(request) => self.list_moves(now, ticket, &request),
+            Request::ListPartitionReassignments(request) => {
+                self.list_moves(now, request_context, &request)
+            }
         }
     }
 }

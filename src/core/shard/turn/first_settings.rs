@@ -57,7 +57,7 @@ impl Shard {
         }
         let offer = catalog.offer(self.config.node, &self.config.first_settings);
         state.is_pending = offer.is_some();
-        self.gate.lacks_options = offer.as_ref().is_some_and(|offer| offer.keeps_more);
+        self.read_barrier.lacks_options = offer.as_ref().is_some_and(|offer| offer.keeps_more);
         let proposes = self.config.shard == CATALOG_SHARD;
         let Some(offer) = offer else {
             if state.taken_at.replace(level) != Some(level) && proposes {

@@ -17,7 +17,7 @@ impl Shard {
     /// sends the responses that are due, and hands the journal's writes to the driver.
     pub(crate) fn turn_group(&mut self, index: GroupIndex, now: Now) {
         self.groups.at_mut(index).retry_space(now.time);
-        if self.fill(index, now) {
+        if self.advance_install(index, now) {
             return;
         }
         // Raft's own work comes first: it may truncate the journal, or append the empty entry of a
@@ -41,7 +41,7 @@ impl Shard {
             self.cache.on_evicted();
         }
         self.transactions.is_used |= !group.log.stores.transactions.is_empty();
-        self.moves.is_used |= !group.log.stores.moves.seals().is_empty();
+        self.moves.is_used |= !group.log.stores.moves.fences().is_empty();
         self.release(index, now);
         self.follow_leader(index);
         self.resign(index, now.time);

@@ -38,7 +38,7 @@ struct Decision {
 
 impl Shard {
     /// Adds the groups that the cluster lacks, or logs why it can't.
-    pub(super) fn tend_growth(&mut self, now: Time) {
+    pub(super) fn poll_growth(&mut self, now: Time) {
         let has_others = self.cluster.has_others();
         self.decide_growth(now);
         let Some(decision) = &mut self.growth.decision else { return };
@@ -140,7 +140,7 @@ impl Shard {
         if !self.peers.is_up(id) {
             return Some(Seen::Down);
         }
-        let news = self.links.news_of(id)?;
-        Some(Seen::Running { shards: news.shards, room: news.room })
+        let gossip = self.links.gossip_of(id)?;
+        Some(Seen::Running { shards: gossip.shards, room: gossip.room })
     }
 }

@@ -48,7 +48,7 @@ impl Shard {
     pub(crate) fn coordination(&mut self, now: Now) -> Coordination<'_> {
         Coordination {
             now: self.clocks.for_dates(now),
-            gate: &self.gate,
+            read_barrier: &self.read_barrier,
             config: &self.config,
             catalog: &self.control.catalog,
             cluster: &self.cluster,
@@ -66,7 +66,7 @@ impl Shard {
     pub(crate) fn transacting(&mut self, now: Now) -> Transacting<'_> {
         Transacting {
             now,
-            gate: &self.gate,
+            read_barrier: &self.read_barrier,
             config: &self.config,
             catalog: &self.control.catalog,
             cluster: &self.cluster,
@@ -123,7 +123,7 @@ impl Shard {
         Admin {
             now,
             date: self.clocks.for_dates(now).wallclock,
-            gate: &self.gate,
+            read_barrier: &self.read_barrier,
             config: &self.config,
             control: &mut self.control,
             cluster: &self.cluster,
@@ -179,7 +179,7 @@ impl Shard {
             outputs: &mut self.outputs,
             leadership: &mut self.leadership,
             again: &mut self.again,
-            holdings: &mut self.holdings,
+            hosted_groups: &mut self.hosted_groups,
         }
     }
 

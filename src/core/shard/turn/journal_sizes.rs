@@ -48,10 +48,10 @@ impl Shard {
             true => (least_share / IDLE_PART).min(EMPTY_SHARD_BYTES / count),
             false => least_share / IDLE_PART,
         };
-        let takes = bytes_with_spares(&log.journal, self.config.journal_bytes / count);
-        log.space.is_resting = is_current
+        let takes = bytes_with_recycled(&log.journal, self.config.journal_bytes / count);
+        log.space.is_idle = is_current
             && now.since(quiet.since) >= IDLE_TIME
-            && (log.space.is_resting || takes > idle_bytes);
+            && (log.space.is_idle || takes > idle_bytes);
 
         let in_use = in_use.filter(|_| !log.partitions.is_empty());
         let of_share = |share| match in_use {
@@ -63,8 +63,8 @@ impl Shard {
             segment_limit: of_share(least_share).segment_limit,
             ..of_share(own_share)
         };
-        if log.space.is_resting {
-            sizes = sizes.resting(idle_bytes);
+        if log.space.is_idle {
+            sizes = sizes.idle(idle_bytes);
             log.journal.rest();
         }
         log.journal.set_sizes(sizes);
@@ -94,9 +94,9 @@ impl Shard {
 
 /// About how much space a journal takes, with the files that the node keeps for reuse. `share` is
 /// its part of `--journal-bytes`.
-fn bytes_with_spares(journal: &Journal, share: u64) -> u64 {
+fn bytes_with_recycled(journal: &Journal, share: u64) -> u64 {
     let (segment_bytes, trimmed) = (journal.segment_bytes(), journal.start().0);
     // Only trimmed segments are kept for reuse, so they take at most the trimmed bytes.
-    let spares = share.saturating_add(SEGMENTS_AHEAD * segment_bytes).min(trimmed);
-    journal.disk_bytes() + if journal.takes_whole_segments() { spares } else { 0 }
+    let recycled = share.saturating_add(SEGMENTS_AHEAD * segment_bytes).min(trimmed);
+    journal.disk_bytes() + if journal.takes_whole_segments() { recycled } else { 0 }
 }

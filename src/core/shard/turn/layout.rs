@@ -22,9 +22,9 @@ use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::entry::ControlItem;
-use crate::shard::log::marker::marker;
+use crate::shard::log::in_progress::in_progress_file;
 use crate::shard::peers::Peers;
-use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::peers::snapshot_wire::ReplicaStatus;
 use crate::shard::peers::wire;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::follow::ReceivedAnswer;
@@ -46,7 +46,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The state of creating and deleting this shard's groups to match the layout.
 #[derive(Debug, Default)]
-pub(crate) struct Holdings {
+pub(crate) struct HostedGroups {
     /// The state of the catalog when the layout was last followed.
     followed: Option<FollowedLayout>,
     /// Groups whose directories are being made.
@@ -62,10 +62,10 @@ pub(crate) struct Holdings {
     pub recent_cache_bytes: usize,
 }
 
-impl Holdings {
+impl HostedGroups {
     /// The state of a shard that hasn't followed a layout yet.
-    pub(crate) fn new(recent_cache_bytes: usize) -> Holdings {
-        Holdings { recent_cache_bytes, ..Holdings::default() }
+    pub(crate) fn new(recent_cache_bytes: usize) -> HostedGroups {
+        HostedGroups { recent_cache_bytes, ..HostedGroups::default() }
     }
 
     /// When to take a turn even if nothing happens.
@@ -92,7 +92,7 @@ pub(super) struct Holding<'a> {
     pub outputs: &'a mut VecDeque<Output>,
     pub leadership: &'a mut Leadership,
     pub again: &'a mut bool,
-    pub holdings: &'a mut Holdings,
+    pub hosted_groups: &'a mut HostedGroups,
 }
 
 impl Shard {
@@ -105,37 +105,37 @@ impl Shard {
             has_catalog: self.control.has_catalog(),
             level,
         });
-        if self.holdings.followed == followed {
+        if self.hosted_groups.followed == followed {
             return self.holding().try_again(now.time);
         }
-        self.holdings.followed = followed;
+        self.hosted_groups.followed = followed;
         let layout = layout.clone();
-        self.gate
+        self.read_barrier
             .set_alone(self.control.has_catalog() && layout.nodes.keys().eq([&self.config.node]));
         self.upgrade().follow_level(level);
         self.holding().follow(&layout, now.time);
-        if self.gate.is_alone() {
+        if self.read_barrier.is_alone() {
             // A node that is alone trusts its own clock, and the clock of a removed node must not
             // correct it.
             self.clocks.forget_all();
             // No other node will send gossip again, so reset what the last gossip said about stale
             // catalogs and failed links.
             self.follow_overview(Default::default(), now.time);
-            self.peers.plan_detours(&self.cluster.overview, now.time);
+            self.peers.plan_relay_routes(&self.cluster.overview, now.time);
         }
     }
 
     /// Makes the members of the groups led here match the layout, and asks about groups that this
     /// node may no longer belong to. Called with every tick of Raft's clock.
-    pub(crate) fn tend_members(&mut self, now: Now) {
+    pub(crate) fn poll_members(&mut self, now: Now) {
         self.holding().note_members();
         self.holding().change_members();
         self.holding().check_for_leavers();
-        if self.holdings.next_ask <= now.time {
-            self.holdings.next_ask = now.time + ASK_INTERVAL;
+        if self.hosted_groups.next_ask <= now.time {
+            self.hosted_groups.next_ask = now.time + ASK_INTERVAL;
             self.note_nodes();
-            self.tend_growth(now.time);
-            self.tend_balancer(now);
+            self.poll_growth(now.time);
+            self.poll_balancer(now);
             self.peers.compare_layouts(now.time);
             self.holding().leave_given_up();
             self.holding().ask_for_members();
@@ -148,9 +148,10 @@ impl Shard {
             self.groups.get(*group).is_none_or(|group| group.log.is_quiet())
                 && self.settling.get(group).is_none_or(|scheduler| scheduler.is_quiet())
         };
-        let done: Vec<RaftGroupId> = self.holdings.leaving.iter().copied().filter(quiet).collect();
+        let done: Vec<RaftGroupId> =
+            self.hosted_groups.leaving.iter().copied().filter(quiet).collect();
         for group in done {
-            self.holdings.leaving.remove(&group);
+            self.hosted_groups.leaving.remove(&group);
             let Some(removed) = self.groups.remove(group) else { continue };
             self.answer_for(removed);
             self.holding().divide_cache();
@@ -163,7 +164,7 @@ impl Shard {
             // returns, it then opens like one that has lost its journal. That is needed because
             // members that don't know of the removal may still rely on what this node had
             // acknowledged.
-            let checkpoint = Bytes::from(marker(group, None));
+            let checkpoint = Bytes::from(in_progress_file(group, None));
             self.outputs.push_back(Output::RemoveGroup { group, checkpoint });
             let line =
                 format!("Raft group {group} is held by other nodes now, and was deleted here");
@@ -181,8 +182,8 @@ impl Shard {
         for to in removed.following.abandon() {
             self.answer_received(ReceivedAnswer::nothing(to));
         }
-        for to in removed.give_up_filling() {
-            self.answer_standing(to, Standing::Absent);
+        for to in removed.abort_install() {
+            self.answer_status(to, ReplicaStatus::Absent);
         }
     }
 }
@@ -205,10 +206,10 @@ impl Holding<'_> {
 
     /// Tries again to make groups that couldn't be made, if it is time.
     fn try_again(&mut self, now: Time) {
-        if self.holdings.retry_at.is_some_and(|at| at <= now) {
-            self.holdings.retry_at = None;
+        if self.hosted_groups.retry_at.is_some_and(|at| at <= now) {
+            self.hosted_groups.retry_at = None;
             let Some(layout) = self.control.layout().cloned() else { return };
-            for group in self.holdings.failed.clone() {
+            for group in self.hosted_groups.failed.clone() {
                 self.create_if_missing(&layout, group);
             }
         }
@@ -226,7 +227,10 @@ impl Holding<'_> {
             // Other groups wait for the catalog, since only it knows which partitions they have.
             _ => is_holder && self.control.has_catalog(),
         };
-        if is_wanted && self.groups.get(group).is_none() && self.holdings.creating.insert(group) {
+        if is_wanted
+            && self.groups.get(group).is_none()
+            && self.hosted_groups.creating.insert(group)
+        {
             let born = layout.groups[group.0 as usize].born.clone();
             let checkpoint = Checkpoint::before_all(Members::formed(born));
             let checkpoint = Bytes::from(checkpoint.encode());
@@ -251,14 +255,14 @@ impl Holding<'_> {
         result: Result<GroupFiles, IoFailure>,
         now: Time,
     ) {
-        self.holdings.creating.remove(&group);
+        self.hosted_groups.creating.remove(&group);
         let opened = result.and_then(|files| {
             let opened = open::open_group(self.config, &files, &mut NothingWritten);
             opened.map_err(IoFailure::Failed)
         });
         match opened {
             Ok(mut opened) => {
-                self.holdings.failed.remove(&group);
+                self.hosted_groups.failed.remove(&group);
                 // The catalog gave this node the group, so the cluster already knows the node's
                 // data directory. The replica can skip the phase in which a new node only listens.
                 opened.group.log.replica.has_heard_all();
@@ -272,8 +276,8 @@ impl Holding<'_> {
                 *self.again = true;
             }
             Err(failure) => {
-                self.holdings.retry_at = Some(now + RETRY_AFTER);
-                if !self.holdings.failed.insert(group) {
+                self.hosted_groups.retry_at = Some(now + RETRY_AFTER);
+                if !self.hosted_groups.failed.insert(group) {
                     return;
                 }
                 let line = format!(
@@ -288,7 +292,7 @@ impl Holding<'_> {
     /// Gives each group an equal share of the memory for recent entries, after a group has come or
     /// gone. Otherwise the shard would need more memory with each group.
     fn divide_cache(&mut self) {
-        let share = self.holdings.recent_cache_bytes / self.groups.len().max(1);
+        let share = self.hosted_groups.recent_cache_bytes / self.groups.len().max(1);
         self.groups.iter_mut().for_each(|group| group.log.journal.limit_recent(share));
     }
 
@@ -344,7 +348,7 @@ impl Holding<'_> {
             let is_quiet =
                 group.is_drained() && group.log.pending.is_empty() && group.log.queue.is_empty();
             let may_go = is_quiet || !group.log.replica.is_leader();
-            if may_go && self.holdings.leaving.insert(group.log.id) {
+            if may_go && self.hosted_groups.leaving.insert(group.log.id) {
                 group.following.close();
             }
         }

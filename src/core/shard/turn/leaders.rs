@@ -20,13 +20,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::shard::State;
-use crate::shard::boundary::news::Staleness;
+use crate::shard::boundary::gossip::Staleness;
 use crate::shard::boundary::output::Output;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::CatalogControl;
 use crate::shard::peers::Peers;
 use crate::shard::replication::RaftGroup;
-use crate::shard::replication::fitness::{BALANCE_INTERVAL, ReadWatch};
+use crate::shard::replication::disk_health::{BALANCE_INTERVAL, ReadWatch};
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_protocol::model::time::Time;
@@ -108,7 +108,7 @@ impl Balance<'_> {
                 // they don't hand the group back. Shard 0's gossip says so, too, but may not get
                 // through.
                 for node in group.log.replica.voters().iter().filter(|node| **node != self.node) {
-                    self.peers.tell_unfit(*node, group.log.id, false);
+                    self.peers.tell_bad_disk(*node, group.log.id, false);
                 }
             }
             if group.log.is_serving()
@@ -129,7 +129,7 @@ impl Balance<'_> {
             self.peers.hears(*node, id, now)
                 && replica.voters().contains(node)
                 && replica.has_all(*node)
-                && group.fitness.is_fit(*node, now)
+                && group.disk_health.is_healthy(*node, now)
                 && !overview.out_of_date.contains(node)
         };
         let unreached = |node: &NodeId| overview.unreached_by(*node).len();
@@ -151,16 +151,16 @@ impl Balance<'_> {
         }
         // A full disk is no reason to hand a group over if no majority has room, since another
         // leader couldn't accept records either.
-        let is_unfit = group.fitness.has_trouble() && !group.log.space.lacks_majority;
-        let must_go = is_unfit || !is_holder || !layout.is_member(own);
+        let has_bad_disk = group.disk_health.has_trouble() && !group.log.space.lacks_majority;
+        let must_go = has_bad_disk || !is_holder || !layout.is_member(own);
         // A leader that is being drained doesn't hand over to another drained node, unless its own
         // disk is full, slow or hanging.
         let others =
-            holders.iter().filter(|node| must_go && (is_unfit || layout.is_member(**node)));
+            holders.iter().filter(|node| must_go && (has_bad_disk || layout.is_member(**node)));
         let able = [first].into_iter().chain(others.copied()).filter(is_able);
         let mut able =
-            able.filter(|node| is_unfit || !is_holder || unreached(node) <= unreached(&own));
-        match group.fitness.pace.is_slow() {
+            able.filter(|node| has_bad_disk || !is_holder || unreached(node) <= unreached(&own));
+        match group.disk_health.pace.is_slow() {
             // A leader with a slow disk hands over to the member with the most entries, since a
             // member that lacks entries may have a slow disk, too.
             true => able.min_by_key(|node| Reverse(replica.matched(*node))),
@@ -182,7 +182,7 @@ impl Balance<'_> {
     /// may have to refuse records.
     fn check_space(&mut self, now: Time) {
         let peers = &mut *self.peers;
-        for group in self.groups.iter_mut().filter(|group| !group.is_filling()) {
+        for group in self.groups.iter_mut().filter(|group| !group.is_installing()) {
             if group.must_tell_of_full_disk(now) {
                 let others = group
                     .log
@@ -190,7 +190,7 @@ impl Balance<'_> {
                     .voters()
                     .iter()
                     .filter(|voter| **voter != group.log.replica.node());
-                others.for_each(|node| peers.tell_unfit(*node, group.log.id, true));
+                others.for_each(|node| peers.tell_bad_disk(*node, group.log.id, true));
             }
             group.log.space.lacks_majority = group.lacks_majority(now, |node| peers.reaches(node));
         }
@@ -203,8 +203,8 @@ impl Balance<'_> {
         self.leadership.next_disk_check = now + BALANCE_INTERVAL;
         let reads_hang = self.leadership.reads.check(self.reads_done);
         for group in self.groups.iter_mut() {
-            let is_filling = group.is_filling();
-            if !is_filling {
+            let is_installing = group.is_installing();
+            if !is_installing {
                 let lines = [group.check_disk(reads_hang), group.check_pace(now)];
                 let lines = lines.into_iter().flatten();
                 self.outputs.extend(lines.map(|(level, line)| Output::Log { level, line }));
@@ -215,12 +215,12 @@ impl Balance<'_> {
                     group.log.probe_disk();
                 }
             }
-            if group.fitness.has_trouble() {
+            if group.disk_health.has_trouble() {
                 // A member that is installing a snapshot reports a full disk only to its leader
                 // (`nudge_leaders`).
-                let is_full = !is_filling && group.log.is_disk_full();
+                let is_full = !is_installing && group.log.is_disk_full();
                 for node in group.log.replica.voters().iter().filter(|voter| **voter != self.node) {
-                    self.peers.tell_unfit(*node, group.log.id, is_full);
+                    self.peers.tell_bad_disk(*node, group.log.id, is_full);
                 }
             }
         }
@@ -244,11 +244,11 @@ impl Balance<'_> {
                     .filter(|voter| group.log.replica.has_all(*voter));
                 let overview = &self.cluster.overview;
                 let best = able.min_by_key(|node| {
-                    let is_fit =
-                        group.fitness.is_fit(*node, now) && !overview.out_of_date.contains(node);
+                    let is_healthy = group.disk_health.is_healthy(*node, now)
+                        && !overview.out_of_date.contains(node);
                     (
                         !peers.hears(*node, group.log.id, now),
-                        !is_fit,
+                        !is_healthy,
                         overview.unreached_by(*node).len(),
                     )
                 });

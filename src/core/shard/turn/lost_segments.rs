@@ -32,8 +32,8 @@ impl Shard {
     fn on_segment_lost(&mut self, index: GroupIndex, segment: SegmentId, now: Now) {
         let group = self.groups.at_mut(index);
         let id = group.log.id;
-        let can_be_filled = group.log.replica.voters().len() > 2;
-        let cure = match can_be_filled {
+        let can_get_snapshot = group.log.replica.voters().len() > 2;
+        let cure = match can_get_snapshot {
             true => "This node takes no part in the group until it has a snapshot",
             false => "Their consumers get KAFKA_STORAGE_ERROR until the file is put back",
         };
@@ -43,7 +43,7 @@ impl Shard {
             self.config.data_directory
         );
         self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
-        if can_be_filled {
+        if can_get_snapshot {
             // The group takes one more turn before it waits for a snapshot. Only a normal turn
             // drives Raft, which ends the leadership and fails the waiting requests of clients.
             group.log.replica.give_way();

@@ -13,8 +13,8 @@
 use std::collections::BTreeSet;
 
 use crate::metadata::Layout;
+use crate::shard::boundary::gossip::MembersTold;
 use crate::shard::boundary::message::ShardMessage;
-use crate::shard::boundary::news::MembersTold;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::wire;
 use crate::shard::turn::layout::Holding;
@@ -53,7 +53,8 @@ impl Holding<'_> {
         let node = self.config.node;
         let layout = self.control.layout();
         let shall_hold = |group| layout.is_some_and(|layout| layout.holders(group).contains(&node));
-        let held = self.groups.iter().filter(|held| !self.holdings.leaving.contains(&held.log.id));
+        let held =
+            self.groups.iter().filter(|held| !self.hosted_groups.leaving.contains(&held.log.id));
         let doubted = held.filter(|held| !shall_hold(held.log.id) || !held.hears_leader());
         let mut groups = BTreeSet::from_iter(doubted.map(|held| held.log.id));
         if let Some(layout) = layout {
@@ -120,7 +121,7 @@ impl Holding<'_> {
         }
         if group == CATALOG_GROUP
             && self.groups.get(group).is_none()
-            && self.holdings.retry_at.is_none()
+            && self.hosted_groups.retry_at.is_none()
             && let Some(layout) = self.control.layout().cloned()
         {
             self.create_if_missing(&layout, group);
@@ -129,7 +130,9 @@ impl Holding<'_> {
         let Some(held) = self.groups.get_mut(group) else { return };
         let version = held.log.replica.group_members().version;
         let term = held.reach().last.term;
-        if is_out(node, group, told, version, term, layout) && self.holdings.leaving.insert(group) {
+        if is_out(node, group, told, version, term, layout)
+            && self.hosted_groups.leaving.insert(group)
+        {
             held.following.close();
         }
     }

@@ -26,7 +26,7 @@
 //! - `first_settings`: puts the settings that the node was started with into the catalog
 //! - `handlers`: which parts of the shard each kind of work may change
 //! - `nodes`: handles the messages of other nodes, and sends them Raft's messages
-//! - `news`: the gossip between nodes about their clocks, catalogs, links and replicas
+//! - `gossip`: the gossip between nodes about their clocks, catalogs, links and replicas
 //! - `stepping_back`: disconnects clients while this node's catalog is out of date
 //! - `groups`: one Raft group's part of the turn: append, replicate, apply, respond
 //! - `cache`: keeps the journal cache within its memory limit
@@ -36,10 +36,10 @@
 //!   these features that needs the whole shard
 //! - `bucket`: handles the results of requests to the bucket, and changes of the bucket's state
 //! - `schemas`: the requests by which the schema registry reads its topic, and appends to it
-//! - `upkeep`: maintenance: time-outs, retention, checkpoints and new segments
+//! - `maintenance`: maintenance: time-outs, retention, checkpoints and new segments
 //! - `trash`: purges deleted topics when their time in the trash is over, or space is needed
-//! - `evidence`: drives the read barrier that each deletion of records must pass
-//! - `steps`: splits long maintenance into time slices, over many turns
+//! - `read_barrier`: drives the read barrier that each deletion of records must pass
+//! - `time_slices`: splits long maintenance into time slices, over many turns
 //! - `timers`: the table of deadlines, which says when the next turn is due
 //! - `journal_sizes`: fits the journals to the disk, and frees the space of idle journals
 //! - `lost_segments`: notices that the first segments of a journal are missing
@@ -53,7 +53,8 @@
 //! - `level`: raises the cluster's feature level
 //! - `floor`: raises old data to the lowest supported feature level, before any client is served
 //! - `serving`: decides when a shard starts to serve clients, and when it has stopped
-//! - `visits`: answers admin calls from `hutong cluster`, joining nodes and collectors of metrics
+//! - `admin_calls`: answers admin calls from `hutong cluster`, joining nodes and collectors of
+//!   metrics
 
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::clients::consumer_groups;
@@ -61,6 +62,7 @@ use crate::shard::{Shard, State};
 use hutong_protocol::model::time::Now;
 
 pub mod access;
+pub mod admin_calls;
 mod applied;
 pub mod balancer;
 mod bucket;
@@ -68,9 +70,9 @@ pub mod cache;
 mod cache_needs;
 mod changes;
 mod dispatch;
-mod evidence;
 pub(super) mod first_settings;
 pub mod floor;
+mod gossip;
 mod groups;
 pub mod growth;
 mod handlers;
@@ -80,11 +82,12 @@ pub mod layout;
 pub mod leaders;
 pub mod level;
 mod lost_segments;
+mod maintenance;
 mod members;
 mod moves;
-mod news;
 mod node_facts;
 pub mod nodes;
+mod read_barrier;
 mod repairs;
 pub mod requests;
 pub mod schemas;
@@ -93,12 +96,10 @@ mod settling;
 mod shares;
 mod snapshots;
 mod stepping_back;
-pub mod steps;
+pub mod time_slices;
 mod timers;
 mod transactions;
 pub mod trash;
-mod upkeep;
-pub mod visits;
 
 impl Shard {
     /// Runs one turn: handles the queued events and the due timers, and queues the resulting
@@ -128,16 +129,16 @@ impl Shard {
         self.carry_out_applied(now);
         // Resume the waiting fetches whose partitions have new records.
         self.wake_fetches(now);
-        self.again |= self.shares.is_used && self.tend_shares(now);
+        self.again |= self.shares.is_used && self.poll_shares(now);
         // Advance the moves of partitions to other groups: copy, fence and hand over.
         if self.moves.is_used || self.control.catalog.moves().len() > 0 {
-            self.again |= self.tend_moves(now);
+            self.again |= self.poll_moves(now);
         }
         // Scrub the journals, and repair damaged entries.
         self.drive_repairs(now);
         // Run the next time slice of maintenance that is too long for one turn.
-        if self.steps.deadline().is_some_and(|due| due <= now.time) {
-            self.take_steps(now);
+        if self.time_slices.deadline().is_some_and(|due| due <= now.time) {
+            self.run_time_slices(now);
         }
         // Fail the requests whose deadlines have passed, and delete records by retention.
         self.expire(now);
@@ -150,10 +151,10 @@ impl Shard {
         self.load_pack_lists(now);
         // Evict entries from the journal cache.
         if self.cache.due.is_some_and(|due| due <= now.time) {
-            self.tend_cache(now);
+            self.poll_cache(now);
         }
         // Apply changed users and ACLs to the sessions, and end logins that take too long.
-        self.tend_access(now);
+        self.poll_access(now);
         // Create the groups that a new layout assigns to this node. Send proposed changes of the
         // catalog to the node that leads group 0.
         self.follow_layout(now);
@@ -161,7 +162,7 @@ impl Shard {
         // Answer requests about transactions, and exchange the messages about them between Raft
         // groups. The records that transactions and consumer groups have made in this turn are
         // queued here, and appended in the next turn.
-        self.again |= self.transactions.is_used && self.tend_transactions(now);
+        self.again |= self.transactions.is_used && self.poll_transactions(now);
         self.again |= consumer_groups::append(&mut self.groups);
         // Check whether the shard can begin to serve clients, or has finished its shutdown.
         self.change_state(now);
@@ -187,7 +188,7 @@ impl Shard {
     fn turn_groups(&mut self, now: Now) {
         self.carry_out_done();
         if self.transactions.is_used {
-            self.tend_transactions(now);
+            self.poll_transactions(now);
         }
         if self.shares.is_used {
             self.append_queues(now);

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::time::Now;
@@ -10,7 +10,7 @@ use hutong_protocol::model::time::Now;
 impl Shard {
     /// Advances the moves of partitions. Returns whether work is left for the next turn.
     #[inline(never)]
-    pub(super) fn tend_moves(&mut self, now: Now) -> bool {
+    pub(super) fn poll_moves(&mut self, now: Now) -> bool {
         if self.state != State::Serving {
             self.moves.drop_messages();
             return false;
@@ -33,11 +33,12 @@ impl Shard {
     pub(super) fn list_moves(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &ListPartitionReassignmentsRequest,
     ) {
         let moves = std::mem::take(&mut self.moves);
-        self.admin(now).list_reassignments(ticket, request, |it, log| moves.progress(it, log));
+        self.admin(now)
+            .list_reassignments(request_context, request, |it, log| moves.progress(it, log));
         self.moves = moves;
     }
 }

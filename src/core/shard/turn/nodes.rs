@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::metadata::Layout;
 use crate::replica::{Incoming, LostEntries, Outgoing};
 use crate::shard::Shard;
@@ -14,7 +14,7 @@ use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::output::{LogLevel, Output, ResponseSlice};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::ProposalAnswer;
-use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::peers::snapshot_wire::ReplicaStatus;
 use crate::shard::peers::{PeerEvent, wire};
 use crate::shard::repair::FoundBy;
 use crate::shard::replication::RaftGroup;
@@ -45,14 +45,14 @@ impl Shard {
         if !self.cluster.has_others() {
             if self.leadership.next_disk_check <= now.time {
                 self.balance().check_only_disk(now.time);
-                self.tend_growth(now.time);
+                self.poll_growth(now.time);
                 self.follow_balance_mode();
             }
             // A single node has no leadership to move, so load reports are only needed if the
             // balancer may move partitions.
             if self.traffic.is_on() && self.next_report <= now.time {
                 self.report_groups(now.time);
-                self.tend_balancer(now);
+                self.poll_balancer(now);
             }
             // An admin client may be connected even if there is no other node.
             if self.peers.has_links() {
@@ -69,7 +69,7 @@ impl Shard {
             for index in self.groups.indexes() {
                 let group = self.groups.at_mut(index);
                 let mut work = group.catch_up(now.time);
-                work.extend(group.watch_gains(now.time));
+                work.extend(group.watch_catch_up_rates(now.time));
                 self.do_catch_up(index, work, now);
             }
             for group in self.groups.iter_mut() {
@@ -78,14 +78,14 @@ impl Shard {
                 }
             }
             self.nudge_leaders(now.time);
-            self.tend_readers(now.time);
+            self.poll_readers(now.time);
             if self.admin_requests.has_elections() {
                 self.admin(now).check_elections();
             }
             let is_open = |request| self.admin_requests.is_open(request);
             self.control.repeat_lost(is_open, &self.cluster, &mut self.groups, &mut self.outputs);
-            self.tend_news(now.time);
-            self.tend_members(now);
+            self.poll_gossip(now.time);
+            self.poll_members(now);
             self.balance().move_leaders(now.time);
             self.peers.send_held();
         }
@@ -93,10 +93,10 @@ impl Shard {
     }
 
     /// Updates which followers may serve the consumers in their own racks (KIP-392).
-    fn tend_readers(&mut self, now: Time) {
+    fn poll_readers(&mut self, now: Time) {
         if self.cluster.has_racks() {
             for group in self.groups.iter_mut() {
-                if group.tend_readers(now) {
+                if group.poll_readers(now) {
                     self.fetches.on_led_elsewhere(group.log.id);
                 }
             }
@@ -124,9 +124,9 @@ impl Shard {
                     let read = Output::ReadJournal { group, read, segment, at, bytes, user };
                     self.outputs.push_back(read);
                 }
-                CatchUpWork::Cached { read, page } => {
+                CatchUpWork::Cached { read, buffer } => {
                     self.inputs
-                        .push_back((now, Input::JournalRead { group, read, result: Ok(page) }));
+                        .push_back((now, Input::JournalRead { group, read, result: Ok(buffer) }));
                     self.again = true;
                 }
                 CatchUpWork::Send { message, entries } => {
@@ -165,14 +165,14 @@ impl Shard {
         &mut self,
         group: RaftGroupId,
         read: ReadId,
-        page: Option<Page>,
+        buffer: Option<Buffer>,
         now: Now,
     ) {
         let Some(index) = self.groups.index(group) else { return };
         let own = self.groups.at_mut(index);
         let work = match read.purpose {
-            ReadFor::Snapshot => own.on_snapshot_read(read, page, now.time),
-            _ => own.on_catch_up_read(read, page, now.time),
+            ReadFor::Snapshot => own.on_snapshot_read(read, buffer, now.time),
+            _ => own.on_catch_up_read(read, buffer, now.time),
         };
         self.do_catch_up(index, work, now);
     }
@@ -190,20 +190,20 @@ impl Shard {
                 self.on_received(from, group, term, index, now);
             }
             PeerEvent::Where { group, reply } => {
-                let standing = self.groups.get(group).map(RaftGroup::standing);
-                self.answer_standing(reply, standing.unwrap_or(Standing::Absent));
+                let status = self.groups.get(group).map(RaftGroup::status);
+                self.answer_status(reply, status.unwrap_or(ReplicaStatus::Absent));
             }
-            PeerEvent::Stands { from, group, standing, unasked } => {
-                self.on_standing(from, group, standing, unasked, now);
+            PeerEvent::Stands { from, group, status, unasked } => {
+                self.on_status(from, group, status, unasked, now);
             }
             PeerEvent::Offered { from, group, offer, reply } => {
-                self.fill_by(group, reply, now, |filled| {
-                    filled.on_offer(from, offer, reply, now.time)
+                self.install_with(group, reply, now, |member| {
+                    member.on_offer(from, offer, reply, now.time)
                 });
             }
             PeerEvent::Part { group, head, bytes, reply } => {
-                self.fill_by(group, reply, now, |filled| {
-                    filled.on_part(head, bytes, reply, now.time)
+                self.install_with(group, reply, now, |member| {
+                    member.on_part(head, bytes, reply, now.time)
                 });
             }
             PeerEvent::AsksLosses { question, reply } => {
@@ -220,7 +220,7 @@ impl Shard {
             PeerEvent::Schemas { number, answer } => self.on_schema_answer(number, *answer),
             PeerEvent::AsksLayout { reply } => self.holding().tell_layout(reply),
             PeerEvent::Layout(layout) => self.holding().on_layout(*layout),
-            PeerEvent::Visit { visit, reply } => self.on_visit(visit, reply, now),
+            PeerEvent::AdminCall { call, reply } => self.on_admin_call(call, reply, now),
             PeerEvent::Denied { connection, action, why } => {
                 self.report_denial(connection, &action, &why, now)
             }
@@ -244,13 +244,15 @@ impl Shard {
             PeerEvent::Clock { node, says } => {
                 self.clocks.heard(node, says, self.cluster.members())
             }
-            PeerEvent::Spared(spared) => self.gate.clock.hear_of_restore(spared),
-            PeerEvent::News(news) => self.on_news(*news, now.time),
+            PeerEvent::Spared(spared) => self.read_barrier.clock.hear_of_restore(spared),
+            PeerEvent::Gossip(gossip) => self.on_gossip(*gossip, now.time),
             PeerEvent::Catalog(mark) => self.on_catalog_mark(mark, now.time),
-            PeerEvent::CatalogEnd { from, round, standing } => {
-                self.on_catalog_end(from, round, standing)
+            PeerEvent::CatalogEnd { from, round, status } => {
+                self.on_catalog_end(from, round, status)
             }
-            PeerEvent::Unfit { node, group, is_full } => self.on_unfit(node, group, is_full, now),
+            PeerEvent::BadDisk { node, group, is_full } => {
+                self.on_bad_disk(node, group, is_full, now)
+            }
             PeerEvent::Propose { command, reply } => {
                 self.control.on_proposal(&command, reply, &mut self.groups);
             }
@@ -286,9 +288,9 @@ impl Shard {
     }
 
     /// Handles another member's report that its disk is full, hangs or is slow.
-    fn on_unfit(&mut self, node: NodeId, group: RaftGroupId, is_full: bool, now: Now) {
+    fn on_bad_disk(&mut self, node: NodeId, group: RaftGroupId, is_full: bool, now: Now) {
         let Some(own) = self.groups.get_mut(group) else { return };
-        own.fitness.heard_of(node, is_full, now.time);
+        own.disk_health.heard_of(node, is_full, now.time);
         if is_full && own.log.is_serving() {
             // The leader asks the member where its journal ends. The answer shows whether the
             // member is stuck on its full disk, so that a snapshot could help it.
@@ -352,8 +354,8 @@ impl Shard {
         self.tell_leads_to(id);
         // The other node must know this node's time before it gets any answer that confirms its
         // catalog, because the confirmation also compares the clocks.
-        self.peers.tell_clock(self.clocks.own.wallclock, self.gate.clock.spared());
-        self.hurry_news();
+        self.peers.tell_clock(self.clocks.own.wallclock, self.read_barrier.clock.spared());
+        self.hurry_gossip();
         self.repair().ask_returned(id);
     }
 
@@ -412,8 +414,8 @@ impl Shard {
             let id = group.log.id;
             let Some(work) = group.work(now, &|key| catalog.was_deleted(key)) else { return };
             match work {
-                GroupWork::WriteVote { at, page } => {
-                    self.outputs.push_back(Output::WriteVote { group: id, at, page });
+                GroupWork::WriteVote { at, buffer } => {
+                    self.outputs.push_back(Output::WriteVote { group: id, at, buffer });
                 }
                 GroupWork::Send(message) => self.send_raft(index, &message),
                 GroupWork::Received(answer) => self.answer_received(answer),
@@ -486,15 +488,15 @@ impl Shard {
         if message.may_wait() {
             return self.peers.hold_raft(message.to, group.log.id, |out| message.encode(out));
         }
-        let mut pages = Vec::with_capacity(message.places.len());
+        let mut buffers = Vec::with_capacity(message.places.len());
         for place in &message.places {
             // Raft's log begins where the recent entries do, so a missing entry was just evicted.
             let Some(entry) = group.log.journal.recent(place.position) else { return };
-            let (page, end) = (entry.page.clone(), place.bytes as usize);
-            pages.push(ResponseSlice::Page { page, start: 0, end });
+            let (buffer, end) = (entry.buffer.clone(), place.bytes as usize);
+            buffers.push(ResponseSlice::Buffer { buffer, start: 0, end });
         }
         let at_once = group.log.pending.waiting(AckLevel::Replicated) > 0;
-        self.peers.send_raft(message.to, group.log.id, at_once, |out| message.encode(out), pages);
+        self.peers.send_raft(message.to, group.log.id, at_once, |out| message.encode(out), buffers);
     }
 
     /// Sends proposed changes of the catalog to the node that leads group 0.
@@ -515,7 +517,7 @@ impl Shard {
             self.again |= group.log.control.len() > before;
             return;
         }
-        let leader = match group.is_filling() {
+        let leader = match group.is_installing() {
             true => self.cluster.leading(CATALOG_GROUP).map(|leader| leader.node),
             false => group.log.replica.leader(),
         };

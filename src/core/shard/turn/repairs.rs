@@ -41,7 +41,7 @@ impl Shard {
         let Some((BackupRead { group, question, .. }, why)) = read.zip(failure) else { return };
         let FileQuestion::Read { file, at, bytes } = question else { return };
         let Some(own) = self.groups.get_mut(group) else { return };
-        let is_news = match file {
+        let is_new = match file {
             GroupFile::Segment(segment) => {
                 let size = own.log.journal.segment_bytes();
                 let end = at.saturating_add(bytes.into()).min(size - 1);
@@ -56,7 +56,7 @@ impl Shard {
                 true
             }
         };
-        if is_news {
+        if is_new {
             let line = format!("Raft group {group}: a read for a backup has failed: {why}");
             self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
         }

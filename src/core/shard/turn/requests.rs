@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::request_ids::{RequestId, Ticket};
+use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::produce::Taken;
 use crate::shard::clients::transactions::Attempt;
@@ -161,8 +161,11 @@ impl Shard {
                 Ok(Taken::Done) => (),
                 Ok(Taken::Transactional) => {
                     let frame = &read.slice(frame);
-                    let ticket = Ticket { id: request_id, header };
-                    self.on_transactional_produce(now, Attempt { ticket, frame, resumed: None });
+                    let request_context = RequestContext { id: request_id, header };
+                    self.on_transactional_produce(
+                        now,
+                        Attempt { request_context, frame, resumed: None },
+                    );
                 }
                 Err(why) => self.refuse(now, request_id, why),
             };
@@ -171,22 +174,22 @@ impl Shard {
             self.connections.traffic.request(api, frame.len());
         }
         let frame = &read.slice(frame);
-        let ticket = Ticket { id: request_id, header };
+        let request_context = RequestContext { id: request_id, header };
         if request_id.sequence == 0 {
-            self.connections.note_client_id(ticket, frame);
+            self.connections.note_client_id(request_context, frame);
         }
-        self.on_other_request(now, Attempt { ticket, frame, resumed: None });
+        self.on_other_request(now, Attempt { request_context, frame, resumed: None });
     }
 
     /// Handles a request of any API but Produce.
     pub(super) fn on_other_request(&mut self, now: Now, attempt: Attempt<'_>) {
-        let Attempt { ticket, frame, .. } = attempt;
-        let Ticket { id: request_id, header } = ticket;
+        let Attempt { request_context, frame, .. } = attempt;
+        let RequestContext { id: request_id, header } = request_context;
         match decode_request(&header, frame) {
             Ok(request) => {
                 let seeks = matches!(request, Request::Metadata(_) | Request::FindCoordinator(_));
-                self.sessions.asker = Some(ticket.into());
-                self.on_behalf_of(ticket.connection(), now, |shard| {
+                self.sessions.asker = Some(request_context.into());
+                self.on_behalf_of(request_context.connection(), now, |shard| {
                     shard.dispatch(now, attempt, request)
                 });
                 self.sessions.asker = None;
@@ -201,7 +204,7 @@ impl Shard {
                 // Only this API can still get a response, because every client understands its
                 // version 0.
                 let response = api_versions_response(header.api_version, 0, None);
-                self.connections.respond(ticket, &response);
+                self.connections.respond(request_context, &response);
             }
             Err(why) => self.refuse(now, request_id, why),
         }

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::metadata::{Catalog, PartitionPlacement, Topic};
-use crate::replica::lead_checks::LeadCheck;
+use crate::replica::read_index::ReadIndexCheck;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::{
@@ -26,7 +26,7 @@ use crate::shard::clients::fetch::{Found, Read, ReadFor};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::log::Log;
 use crate::shard::log::outcome::ProduceOutcome;
-use crate::shard::peers::backup_wire::GroupCut;
+use crate::shard::peers::backup_wire::GroupPoint;
 use crate::shard::{Shard, State};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{
@@ -69,7 +69,7 @@ enum Step {
     /// `log_end` are committed. If the answer lacked those records, the registry would expect the
     /// wrong log end, and its next append would fail.
     Confirming {
-        check: LeadCheck,
+        check: ReadIndexCheck,
         log_end: Offset,
     },
     /// The request waits for a disk read of the records before `end`, the high watermark.
@@ -129,7 +129,7 @@ impl Shard {
 
     /// Passes the produced batches that need a schema check to the checking threads, and advances
     /// the requests about the registry's topic. Returns whether any batch or request still waits.
-    pub(super) fn tend_schemas(&mut self, now: Now) -> bool {
+    pub(super) fn poll_schemas(&mut self, now: Now) -> bool {
         let (bytes_max, mut outputs) = (self.config.memory.request_queue / 2, Default::default());
         self.produce().hand_over_held(bytes_max, &mut outputs);
         self.outputs.extend(outputs);
@@ -153,12 +153,12 @@ impl Shard {
 
     /// For a backup: the Raft state of the group with the registry's topic, if it runs on this
     /// shard.
-    pub fn schemas_cut(&self) -> Option<GroupCut> {
+    pub fn schemas_point(&self) -> Option<GroupPoint> {
         // Below this level, the group's leader may run a release that doesn't know this request.
         let catalog =
             Some(&self.control.catalog).filter(|all| all.level() >= FeatureLevel::SCHEMAS);
         let group = catalog?.topic(SCHEMAS_TOPIC.as_bytes())?.partitions[0].group;
-        self.group_cuts().find(|cut| cut.group == group)
+        self.group_points().find(|point| point.group == group)
     }
 
     /// The log of a group that this shard leads, and whose earlier entries it has all applied.
@@ -176,10 +176,10 @@ impl Shard {
         let leader = self.cluster.leading(group).filter(|leader| leader.node != self.config.node);
         let node = leader.ok_or_else(|| format!("Raft group {group} has no leader"))?.node;
         // Below this level, the node at the end of a relay route may not know the request.
-        let may_detour = self.control.catalog.level() >= FeatureLevel::SCHEMAS;
-        match self.peers.ask_schemas(node, group, number, request, may_detour) {
+        let may_relay = self.control.catalog.level() >= FeatureLevel::SCHEMAS;
+        match self.peers.ask_schemas(node, group, number, request, may_relay) {
             true => Ok(()),
-            false if may_detour => Err(format!("node {node} can't be reached")),
+            false if may_relay => Err(format!("node {node} can't be reached")),
             false => Err(format!("node {node} can't be reached, or runs an earlier release")),
         }
     }
@@ -215,7 +215,7 @@ impl Shard {
             return Err(LogAnswer::Retry("too many requests wait at its leader".into()));
         }
         let (log, catalog) = (self.led(group).ok_or_else(new_leader)?, &self.control.catalog);
-        let (term, check) = (log.replica.term(), log.replica.next_lead_check());
+        let (term, check) = (log.replica.term(), log.replica.next_read_index_check());
         let step = match request {
             LogRequest::Find { .. } if group != CATALOG_GROUP => return Err(new_leader()),
             LogRequest::Find { .. } => Step::Confirming { check, log_end: Offset(0) },
@@ -253,7 +253,7 @@ impl Shard {
             return Some(new_leader());
         };
         if !log.replica.is_alone() && !log.replica.has_passed(check) {
-            self.again |= self.groups.get_mut(group)?.log.replica.begin_lead_check(check);
+            self.again |= self.groups.get_mut(group)?.log.replica.begin_read_index_check(check);
             return None;
         }
         match request {

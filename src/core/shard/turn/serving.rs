@@ -86,7 +86,7 @@ impl Shard {
             self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
             // Follow the layout now. The next turn may serve clients before its own phase does.
             self.follow_layout(now);
-            self.hurry_news();
+            self.hurry_gossip();
             // The next turn creates the user of `--bootstrap-user`, and no event may be coming to
             // cause that turn.
             self.again |= self.lacks_first_user();
@@ -97,19 +97,20 @@ impl Shard {
         }
         self.offer_options(now);
         if !self.cluster.has_others() {
-            self.tend_growth(now.time);
+            self.poll_growth(now.time);
         }
         let until = *self.serving.ready_by.get_or_insert(now.time + OTHERS_MAX);
         // A group that is installing a snapshot isn't waited for: its other members serve it.
-        let all_current = self.groups.iter().all(|group| group.is_current() || group.is_filling())
-            && self.cluster.is_complete()
-            && !self.lacks_first_user()
-            && !self.growth.is_proposed
-            && !self.options.is_pending;
+        let all_current =
+            self.groups.iter().all(|group| group.is_current() || group.is_installing())
+                && self.cluster.is_complete()
+                && !self.lacks_first_user()
+                && !self.growth.is_proposed
+                && !self.options.is_pending;
         // The wait is limited, so that a group without a majority doesn't block the other groups.
         if all_current || now.time >= until {
             self.state = State::Serving;
-            self.want_evidence(now.time);
+            self.want_proof(now.time);
             for EarlyClient { connection, .. } in std::mem::take(&mut self.serving.early_clients) {
                 self.connections.run(connection);
             }

@@ -1,6 +1,6 @@
 //! The part of a shard's turn that deals with dense files.
 
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::erasures::Trust;
@@ -44,13 +44,13 @@ impl Shard {
         now: Now,
         work: impl FnOnce(&mut Scheduler, &mut Context<'_>) -> T,
     ) -> Option<T> {
-        let evidence = self.gate.evidence(now).filter(|evidence| evidence.wallclock().is_some());
+        let proof = self.read_barrier.proof(now).filter(|proof| proof.wallclock().is_some());
         let mut others = self.settling.iter().filter(|(id, _)| **id != group);
         let may_repack = !others.any(|(_, other)| other.tiering.is_repacking());
         let mut context = Context {
             now,
-            allowed: self.allowed_on_files(evidence.is_some()),
-            evidence,
+            allowed: self.allowed_on_files(proof.is_some()),
+            proof,
             config: &self.config,
             group_count: self.groups.len(),
             may_repack,
@@ -62,17 +62,17 @@ impl Shard {
         };
         let scheduler = self.settling.entry(group).or_default();
         let result = work(scheduler, &mut context);
-        self.steps.want(scheduler.has_steps());
-        if scheduler.needs_evidence() {
-            self.want_evidence(now.time);
+        self.time_slices.want(scheduler.has_time_slices());
+        if scheduler.needs_proof() {
+            self.want_proof(now.time);
         }
         Some(result)
     }
 
-    fn allowed_on_files(&self, has_evidence: bool) -> Allowed {
+    fn allowed_on_files(&self, has_proof: bool) -> Allowed {
         if self.state != State::Serving {
-            Allowed::Filling
-        } else if has_evidence {
+            Allowed::Installing
+        } else if has_proof {
             Allowed::Compaction
         } else {
             Allowed::Settling
@@ -90,12 +90,12 @@ impl Shard {
             bytes > context.journal_size() / 2
         });
         if is_filling_up == Some(true) {
-            self.upkeep.hurry(now.time);
+            self.maintenance.hurry(now.time);
         }
     }
 
     /// Handles a finished read of a dense file's block for consumers, and reports damaged blocks.
-    pub(crate) fn on_dense_read(&mut self, read: u64, result: Result<Page, IoFailure>, now: Now) {
+    pub(crate) fn on_dense_read(&mut self, read: u64, result: Result<Buffer, IoFailure>, now: Now) {
         let (fetches, mut context) = self.fetching();
         for rotten in fetches.on_block_read(now.time, read, result.ok(), &mut context) {
             self.settle(rotten.group, now, |_, context| {

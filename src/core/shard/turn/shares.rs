@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::DeleteGroupsRequest;
 
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::shares::{self, Sharing};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::{Shard, State};
@@ -21,7 +21,7 @@ impl Shard {
 
     /// Advances the work on share groups. Returns whether work is left for the next turn.
     #[inline(never)]
-    pub(super) fn tend_shares(&mut self, now: Now) -> bool {
+    pub(super) fn poll_shares(&mut self, now: Now) -> bool {
         match self.state {
             State::Serving => {}
             State::Stopping => self.sharing(now).end_all_gathering(),
@@ -50,10 +50,10 @@ impl Shard {
     pub(super) fn delete_groups(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &DeleteGroupsRequest,
     ) {
-        for (command, waiter) in self.coordination(now).delete_groups(ticket, request) {
+        for (command, waiter) in self.coordination(now).delete_groups(request_context, request) {
             self.admin(now).note_queue_starts(&command);
             self.control.propose(
                 command,

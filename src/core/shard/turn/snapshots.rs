@@ -5,11 +5,11 @@ use crate::shard::Shard;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::peers::snapshot_wire::ReplicaStatus;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::follow::ReceivedAnswer;
 use crate::shard::replication::groups::GroupIndex;
-use crate::shard::replication::snapshot_transfer::fill::{FillWork, WholeSnapshot};
+use crate::shard::replication::snapshot_transfer::install::{InstallWork, WholeSnapshot};
 use crate::shard::start::open;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
@@ -17,49 +17,49 @@ use hutong_protocol::model::time::{Now, Time};
 
 impl Shard {
     /// Handles the status that another node reports for its replica of a group.
-    pub(in crate::shard) fn on_standing(
+    pub(in crate::shard) fn on_status(
         &mut self,
         from: NodeId,
         group: RaftGroupId,
-        standing: Standing,
+        status: ReplicaStatus,
         unasked: bool,
         now: Now,
     ) {
         if let Some(index) = self.groups.index(group) {
             let own = self.groups.at_mut(index);
-            own.on_leaders_standing(from, standing);
-            let work = own.on_standing(from, standing, unasked, now.time);
+            own.on_leaders_status(from, status);
+            let work = own.on_status(from, status, unasked, now.time);
             self.do_catch_up(index, work, now);
         }
     }
 
     /// Handles an offer of a snapshot, or a part of one. `take` passes it to the group.
-    pub(in crate::shard) fn fill_by(
+    pub(in crate::shard) fn install_with(
         &mut self,
         group: RaftGroupId,
         reply: ReplyTo,
         now: Now,
-        take: impl FnOnce(&mut RaftGroup) -> Vec<FillWork>,
+        take: impl FnOnce(&mut RaftGroup) -> Vec<InstallWork>,
     ) {
         let Some(index) = self.groups.index(group) else {
-            return self.answer_standing(reply, Standing::Absent);
+            return self.answer_status(reply, ReplicaStatus::Absent);
         };
         let work = take(self.groups.at_mut(index));
-        self.do_fill(index, work, now);
+        self.do_install_work(index, work, now);
     }
 
-    pub(in crate::shard) fn answer_standing(&mut self, to: ReplyTo, standing: Standing) {
-        self.peers.answer(to, |out| standing.encode(out));
+    pub(in crate::shard) fn answer_status(&mut self, to: ReplyTo, status: ReplicaStatus) {
+        self.peers.answer(to, |out| status.encode(out));
     }
 
     /// If a group is installing a snapshot, advances the installation and returns true. The group's
     /// usual turn is then skipped.
-    pub(in crate::shard) fn fill(&mut self, index: GroupIndex, now: Now) -> bool {
-        if !self.groups.at(index).is_filling() {
+    pub(in crate::shard) fn advance_install(&mut self, index: GroupIndex, now: Now) -> bool {
+        if !self.groups.at(index).is_installing() {
             return false;
         }
-        let work = self.groups.at_mut(index).fill(now.time);
-        self.do_fill(index, work, now);
+        let work = self.groups.at_mut(index).advance_install(now.time);
+        self.do_install_work(index, work, now);
         self.fail_if_deposed(index);
         self.groups.at_mut(index).log.give_out(&mut self.outputs);
         true
@@ -68,94 +68,95 @@ impl Shard {
     /// For each group that is installing a snapshot here: sends the replica's status to the leader
     /// if the leader has been silent, and reports a full disk.
     pub(in crate::shard) fn nudge_leaders(&mut self, now: Time) {
-        for group in self.groups.iter_mut().filter(|group| group.is_filling()) {
+        for group in self.groups.iter_mut().filter(|group| group.is_installing()) {
             let serving = self
                 .cluster
                 .leading(group.log.id)
                 .map(|leader| HeardLeader { term: leader.term, node: leader.node });
             let latest =
-                serving.max(group.filling.as_ref().and_then(|filling| filling.ballot.leader));
+                serving.max(group.install.as_ref().and_then(|install| install.ballot.leader));
             let Some(leader) =
                 latest.map(|leader| leader.node).filter(|node| *node != self.config.node)
             else {
                 continue;
             };
             if group.must_tell_of_full_disk(now) {
-                self.peers.tell_unfit(leader, group.log.id, true);
+                self.peers.tell_bad_disk(leader, group.log.id, true);
             }
-            if let Some(standing) = group.nudge(now) {
-                self.peers.tell_standing(leader, group.log.id, standing);
+            if let Some(status) = group.nudge(now) {
+                self.peers.tell_status(leader, group.log.id, status);
             }
         }
     }
 
     /// Handles the result of a checkpoint's write if the group is installing a snapshot, of which
     /// the write was a part. Returns false if the group installs none.
-    pub(in crate::shard) fn on_fill_checkpoint(
+    pub(in crate::shard) fn on_install_checkpoint(
         &mut self,
         index: GroupIndex,
         result: &Result<(), IoFailure>,
         now: Now,
     ) -> bool {
-        if !self.groups.at(index).is_filling() {
+        if !self.groups.at(index).is_installing() {
             return false;
         }
-        let work = self.groups.at_mut(index).on_fill_checkpoint(result.clone(), now.time);
-        self.do_fill(index, work, now);
+        let work = self.groups.at_mut(index).on_install_checkpoint(result.clone(), now.time);
+        self.do_install_work(index, work, now);
         true
     }
 
-    fn do_fill(&mut self, index: GroupIndex, work: Vec<FillWork>, now: Now) {
+    fn do_install_work(&mut self, index: GroupIndex, work: Vec<InstallWork>, now: Now) {
         let group = self.groups.at(index).log.id;
         for work in work {
             match work {
-                FillWork::Answer { to, standing } => self.answer_standing(to, standing),
-                FillWork::Refuse { to } => self.answer_received(ReceivedAnswer::nothing(to)),
-                FillWork::Send(message) => self.send_raft(index, &message),
-                FillWork::WriteVote { at, page } => {
-                    self.outputs.push_back(Output::WriteVote { group, at, page });
+                InstallWork::Answer { to, status } => self.answer_status(to, status),
+                InstallWork::Refuse { to } => self.answer_received(ReceivedAnswer::nothing(to)),
+                InstallWork::Send(message) => self.send_raft(index, &message),
+                InstallWork::WriteVote { at, buffer } => {
+                    self.outputs.push_back(Output::WriteVote { group, at, buffer });
                 }
-                FillWork::WriteCheckpoint { position, bytes } => {
+                InstallWork::WriteCheckpoint { position, bytes } => {
                     self.outputs.push_back(Output::WriteCheckpoint { group, position, bytes });
                 }
-                FillWork::Note(level, line) => {
+                InstallWork::Note(level, line) => {
                     let line = format!("Raft group {group}: {line}");
                     self.outputs.push_back(Output::Log { level, line });
                 }
-                FillWork::Cleared => {
+                InstallWork::Cleared => {
                     self.fetches.on_truncated(group, Position(0));
                     self.repairs.forget(group);
                 }
-                FillWork::Catalog(catalog) => {
+                InstallWork::Catalog(catalog) => {
                     let (cluster, outputs) = (&self.cluster, &mut self.outputs);
                     self.control.replace(*catalog, cluster, &mut self.groups, outputs);
                     if !self.control.has_catalog() {
                         self.control.publish(cluster, &mut self.groups, outputs);
                     }
                 }
-                FillWork::Filled => self.filled(index, now),
+                InstallWork::Installed => self.finish_install(index, now),
             }
         }
     }
 
     /// Finishes an installation once the whole snapshot is on disk. The group continues as if it
     /// had just been opened from the snapshot's files.
-    fn filled(&mut self, index: GroupIndex, now: Now) {
+    fn finish_install(&mut self, index: GroupIndex, now: Now) {
         let group = self.groups.at_mut(index);
-        let Some(WholeSnapshot { checkpoint, replies, line }) = group.take_filled(now.time) else {
+        let Some(WholeSnapshot { checkpoint, replies, line }) = group.take_installed(now.time)
+        else {
             return;
         };
         let id = group.log.id;
         let catalog = open::go_on_from(&self.config, group, checkpoint);
         group.snapshots.metrics.received += 1;
-        let standing = group.standing();
+        let status = group.status();
         if replies.is_empty()
             && let Some(leader) = self.cluster.leading(id)
         {
-            self.peers.tell_standing(leader.node, id, standing);
+            self.peers.tell_status(leader.node, id, status);
         }
         for to in replies {
-            self.answer_standing(to, standing);
+            self.answer_status(to, status);
         }
         let line = format!("Raft group {id}: {line}");
         self.outputs.push_back(Output::Log { level: LogLevel::Info, line });

@@ -6,8 +6,8 @@
 use kafka_protocol::messages::ApiKey;
 
 use crate::shard::Shard;
+use crate::shard::boundary::gossip::{Overview, Staleness};
 use crate::shard::boundary::message::ShardMessage;
-use crate::shard::boundary::news::{Overview, Staleness};
 use crate::shard::boundary::output::{LogLevel, Output};
 use hutong_protocol::model::time::Time;
 

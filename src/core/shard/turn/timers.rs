@@ -55,8 +55,8 @@ impl Shard {
             },
             // Disks
             self.repairs.next_deadline(),
-            Some(self.upkeep.next()),
-            self.steps.deadline(),
+            Some(self.maintenance.next()),
+            self.time_slices.deadline(),
             self.cache.due,
             // The cluster
             match self.cluster.has_others() {
@@ -68,7 +68,7 @@ impl Shard {
                 }
                 false => Some(self.leadership.next_disk_check),
             },
-            self.holdings.next_deadline(),
+            self.hosted_groups.next_deadline(),
             self.level.next_deadline(),
             // The start
             if self.state == State::Starting { self.serving.ready_by } else { None },

@@ -19,7 +19,7 @@ impl Shard {
     /// This call must come before the decisions of consumer groups are passed to the journals, so
     /// that a transaction is opened before its offsets are staged.
     #[inline(never)]
-    pub(super) fn tend_transactions(&mut self, now: Now) -> bool {
+    pub(super) fn poll_transactions(&mut self, now: Now) -> bool {
         if !std::mem::replace(&mut self.cluster.has_transactions, true) {
             let tell = |to| Output::SendShard { to, message: ShardMessage::HasTransactions };
             self.outputs.extend(self.cluster.other_shards().map(tell));
@@ -32,14 +32,14 @@ impl Shard {
         self.transacting(now).append() || resumes || self.producer_ids.wants_block()
     }
 
-    fn resume(&mut self, Parked { ticket, frame, refusals }: Parked, now: Now) {
-        if self.state != State::Serving || !self.connections.is_open(ticket.connection()) {
+    fn resume(&mut self, Parked { request_context, frame, refusals }: Parked, now: Now) {
+        if self.state != State::Serving || !self.connections.is_open(request_context.connection()) {
             return;
         }
-        self.connections.release(ticket.id);
-        self.sessions.enter(ticket.connection(), &self.control.catalog, now.time);
-        let attempt = Attempt { ticket, frame: &frame, resumed: Some(&refusals) };
-        match ticket.header.api_key {
+        self.connections.release(request_context.id);
+        self.sessions.enter(request_context.connection(), &self.control.catalog, now.time);
+        let attempt = Attempt { request_context, frame: &frame, resumed: Some(&refusals) };
+        match request_context.header.api_key {
             PRODUCE_KEY => self.on_transactional_produce(now, attempt),
             _ => self.on_other_request(now, attempt),
         }
@@ -48,14 +48,16 @@ impl Shard {
     /// Handles a Produce request that names a transactional id.
     #[inline(never)]
     pub(super) fn on_transactional_produce(&mut self, now: Now, attempt: Attempt<'_>) {
-        let Attempt { ticket, frame, resumed } = attempt;
+        let Attempt { request_context, frame, resumed } = attempt;
         if !self.transacting(now).enrol_records(attempt) {
             return;
         }
         let dated = self.clocks.for_dates(now);
         let mut produce = Produce { refusals: resumed.unwrap_or_default(), ..self.produce() };
-        if let Err(why) = produce.on_enrolled(dated, ticket.id, ticket.header, frame) {
-            self.refuse(now, ticket.id, why);
+        if let Err(why) =
+            produce.on_enrolled(dated, request_context.id, request_context.header, frame)
+        {
+            self.refuse(now, request_context.id, why);
         }
     }
 
@@ -63,22 +65,22 @@ impl Shard {
     pub(super) fn on_transactional_offsets(
         &mut self,
         now: Now,
-        attempt @ Attempt { ticket, .. }: Attempt<'_>,
+        attempt @ Attempt { request_context, .. }: Attempt<'_>,
         request: &TxnOffsetCommitRequest,
     ) {
-        if protocol_of(&ticket.header) == Protocol::V1
+        if protocol_of(&request_context.header) == Protocol::V1
             && !std::mem::replace(&mut self.cluster.must_linger, true)
         {
             let tell = |to| Output::SendShard { to, message: ShardMessage::MustLinger };
             self.outputs.extend(self.cluster.other_shards().map(tell));
         }
-        let admitted = match self.coordination(now).may_stage(ticket.version(), request) {
+        let admitted = match self.coordination(now).may_stage(request_context.version(), request) {
             Ok(group) => match self.transacting(now).enrol_offsets(attempt, request, group) {
                 Some(number) => number.map(|number| (group, number)),
                 None => return,
             },
             Err(code) => Err(code),
         };
-        self.coordination(now).stage_offsets(ticket, request, admitted);
+        self.coordination(now).stage_offsets(request_context, request, admitted);
     }
 }

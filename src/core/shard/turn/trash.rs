@@ -31,7 +31,7 @@ pub(crate) struct EarlyPurges {
 
 impl Shard {
     /// Looks for reasons to purge topics. Called with each check of retention.
-    pub(super) fn tend_trash(&mut self, now: Now) {
+    pub(super) fn poll_trash(&mut self, now: Now) {
         if self.control.catalog.trash().is_empty() {
             return;
         }
@@ -46,8 +46,8 @@ impl Shard {
         let catalog = &self.control.catalog;
         let leads = self.groups.get(CATALOG_GROUP).is_some_and(|group| group.log.is_serving());
         let may_purge = leads && !catalog.broker_config().holds_retention;
-        let Some(evidence) = self.gate.evidence(now).filter(|_| may_purge) else { return };
-        let expired = catalog.trash().iter().filter(|trashed| evidence.has_expired(trashed));
+        let Some(proof) = self.read_barrier.proof(now).filter(|_| may_purge) else { return };
+        let expired = catalog.trash().iter().filter(|trashed| proof.has_expired(trashed));
         let expired = expired
             .map(|trashed| Expiry { since: trashed.since, ms: trashed.topic.config.trash_ms });
         let expired = Vec::from_iter(expired.take(EXPIRIES_PER_COMMAND_MAX));
@@ -89,11 +89,11 @@ impl Shard {
         let led = self.groups.iter().filter(|group| group.log.is_serving());
         let full = BTreeSet::from_iter(led.flat_map(|group| {
             let members = self.control.catalog.layout().holders(group.log.id).iter().copied();
-            members.filter(move |node| group.fitness.is_full(*node, now.time))
+            members.filter(move |node| group.disk_health.is_full(*node, now.time))
         }));
         for node in full {
             let newest = self.control.catalog.trash_on(node).last().map(|trashed| trashed.since);
-            if let Some(until) = newest.filter(|_| self.gate.evidence(now).is_some()) {
+            if let Some(until) = newest.filter(|_| self.read_barrier.proof(now).is_some()) {
                 self.propose_purge(TrashChange::GiveWay { node, until });
             }
         }
@@ -102,7 +102,7 @@ impl Shard {
     fn purge_early(&mut self, until: Option<u64>, now: Now) {
         if let Some(until) = until
             && self.state == State::Serving
-            && self.gate.evidence(now).is_some()
+            && self.read_barrier.proof(now).is_some()
         {
             self.early_purges = EarlyPurges { until, pause_until: now.time + PURGE_PAUSE };
             self.propose_purge(TrashChange::GiveWay { node: self.config.node, until });
@@ -131,7 +131,7 @@ impl Shard {
         for purged in std::mem::take(&mut self.control.purged) {
             if matches!(purged.cause, Cause::Disk(_)) {
                 // Check retention soon, since that check frees the purged topic's segments.
-                self.upkeep.hurry(now.time);
+                self.maintenance.hurry(now.time);
             }
             // A starting node replays old commands, whose purges must not be logged again.
             if self.config.shard == CATALOG_SHARD && self.state != State::Starting {

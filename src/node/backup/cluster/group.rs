@@ -17,7 +17,7 @@ use crate::backup::target::Target;
 use crate::os::aligned::AlignedMemory;
 use hutong_core::shard::boundary::files::GroupFile;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
-use hutong_core::shard::peers::backup_wire::GroupCut;
+use hutong_core::shard::peers::backup_wire::GroupPoint;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{DenseId, NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Term;
@@ -41,7 +41,7 @@ impl GroupCopy {
     /// data directory, its intact files are reused.
     pub fn new(
         from: &Shard,
-        led: GroupCut,
+        led: GroupPoint,
         target: &Target,
         before: Option<&Earlier>,
     ) -> Result<GroupCopy> {
@@ -113,7 +113,7 @@ impl GroupCopy {
     /// Copies the committed journal, then the checkpoint, and then the dense files that the node
     /// has after that. So the checkpoint and the files are older than any end that is chosen for
     /// the journal afterwards.
-    pub fn prepare(&mut self, led: GroupCut, target: &Target, pace: &mut Pace<'_>) -> Result<()> {
+    pub fn prepare(&mut self, led: GroupPoint, target: &Target, pace: &mut Pace<'_>) -> Result<()> {
         self.dense.catch_up(pace)?;
         self.take_checkpoint(led, target, pace)?;
         self.dense.hold()?;
@@ -121,11 +121,11 @@ impl GroupCopy {
     }
 
     /// Copies the journal as far as it was committed.
-    pub fn follow(&mut self, led: GroupCut, pace: &mut Pace<'_>) -> Result<()> {
+    pub fn follow(&mut self, led: GroupPoint, pace: &mut Pace<'_>) -> Result<()> {
         self.go_on(led, pace).map(drop)
     }
 
-    fn go_on(&mut self, led: GroupCut, pace: &mut Pace<'_>) -> Result<bool> {
+    fn go_on(&mut self, led: GroupPoint, pace: &mut Pace<'_>) -> Result<bool> {
         // In a later term, the group's only voter may be another node than the one that is read.
         self.journal.is_only_replica = led.voters == 1 && led.term == self.term;
         self.journal.go_on(Some(led.committed), pace)
@@ -135,14 +135,14 @@ impl GroupCopy {
     /// checkpoint covers.
     pub fn take_checkpoint(
         &mut self,
-        led: GroupCut,
+        led: GroupPoint,
         target: &Target,
         pace: &mut Pace<'_>,
     ) -> Result<()> {
         self.follow(led, pace)?;
         self.journal.trim()?;
         let Some(checkpoint) = self.copy_checkpoint(led.group, target)? else { return Ok(()) };
-        self.end(GroupCut { committed: checkpoint.applied.index, ..led }, pace)
+        self.end(GroupPoint { committed: checkpoint.applied.index, ..led }, pace)
     }
 
     /// Copies only the group's checkpoint, if it has one, and returns it.
@@ -158,15 +158,15 @@ impl GroupCopy {
         Ok(Some(checkpoint))
     }
 
-    /// Copies the journal up to the entry that `cut` names. Fails if the node has deleted entries
+    /// Copies the journal up to the entry that `point` names. Fails if the node has deleted entries
     /// before they were copied.
-    pub fn end(&mut self, cut: GroupCut, pace: &mut Pace<'_>) -> Result<()> {
-        let has_begun_anew = self.go_on(cut, pace)?;
+    pub fn end(&mut self, point: GroupPoint, pace: &mut Pace<'_>) -> Result<()> {
+        let has_begun_anew = self.go_on(point, pace)?;
         ensure!(
             !has_begun_anew,
             "Raft group {} of {} lets go of its journal faster than it can be copied: allow more \
              with --per-second, raise --journal-bytes, or try again when less is produced",
-            cut.group,
+            point.group,
             self.from
         );
         Ok(())
@@ -181,11 +181,11 @@ impl GroupCopy {
         Ok(())
     }
 
-    /// Whether the copied journal ends with the entry that `cut` names. A former leader may have an
-    /// entry of another term at that index.
-    pub fn ends_at(&self, cut: GroupCut) -> bool {
+    /// Whether the copied journal ends with the entry that `point` names. A former leader may have
+    /// an entry of another term at that index.
+    pub fn ends_at(&self, point: GroupPoint) -> bool {
         let last = self.journal.tail();
-        (last.index, last.term) == (cut.committed.0, cut.term.0)
+        (last.index, last.term) == (point.committed.0, point.term.0)
     }
 
     /// Describes the copy for `backup.json`, so that the next backup can continue it.

@@ -7,7 +7,7 @@ use super::place::Contents;
 use super::shards::Survey;
 use crate::bucket::claims::Claim;
 use hutong_core::packs::claim_names::ClaimName;
-use hutong_core::shard::peers::backup_wire::{GroupCut, GroupPacks};
+use hutong_core::shard::peers::backup_wire::{GroupPacks, GroupPoint};
 use hutong_protocol::model::ids::RaftGroupId;
 
 /// The newest readable backup of the cluster, in the bucket that gets the next backup.
@@ -45,11 +45,11 @@ impl LastBackup {
     /// backup's last entry. `leaders` and `packs` are the current answers of the groups' leaders.
     pub fn is_up_to_date(
         &self,
-        leaders: &BTreeMap<RaftGroupId, GroupCut>,
+        leaders: &BTreeMap<RaftGroupId, GroupPoint>,
         packs: &BTreeMap<RaftGroupId, GroupPacks>,
     ) -> bool {
         let groups = &self.contents.groups;
-        let is_unchanged = |led: &GroupCut| {
+        let is_unchanged = |led: &GroupPoint| {
             let (Some(copied), Some(current)) = (groups.get(&led.group.0), packs.get(&led.group))
             else {
                 return false;

@@ -1,8 +1,8 @@
 //! Copies all groups of a running cluster over the network, each from one of its replicas.
 //!
 //! The checkpoints and the dense files of all groups are copied first. Then the leaders make a
-//! *cut* (`shard/peers/cut`): they choose a last entry for each journal, so that the groups are
-//! consistent with each other. Each journal is copied up to exactly that entry.
+//! *cut* (`shard/peers/backup_point`): they choose a last entry for each journal, so that the
+//! groups are consistent with each other. Each journal is copied up to exactly that entry.
 //!
 //! A backup's *place* is the directory or the bucket that has the backups of a cluster.
 //!
@@ -51,8 +51,8 @@ use crate::net::node_connection::Dialer;
 use earlier::Earlier;
 use group::{BACKUP_NODE, GroupCopy};
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
-use hutong_core::shard::peers::backup_wire::GroupCut;
-use hutong_core::shard::peers::cut::Indexes;
+use hutong_core::shard::peers::backup_point::Indexes;
+use hutong_core::shard::peers::backup_wire::GroupPoint;
 use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::start::last_node::LastNode;
 use hutong_core::shard::start::moves::Unusable;
@@ -148,7 +148,7 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
             Ok((progress, made_at_ms)) => match backup.finish(&hello, &progress, made_at_ms) {
                 Ok(finished) => break finished,
                 Err(error) => {
-                    (matches!(error.downcast_ref(), Some(Unusable::MovedAtCut { .. })), error)
+                    (matches!(error.downcast_ref(), Some(Unusable::MovedAtPoint { .. })), error)
                 }
             },
             Err(error) => (!error.is::<Final>(), error),
@@ -202,23 +202,23 @@ impl Backup<'_> {
             leaders = found.again()?.leaders(&groups)?;
         }
         self.each(&leaders, GroupCopy::prepare)?;
-        let cut = found.cut(&groups, order.appended)?;
+        let point = found.backup_point(&groups, order.appended)?;
         let made_at_ms = now_ms();
         ensure!(found.groups()? == all, "Raft groups keep being added: try again later");
         // The journals' ends are chosen, so the data that is left to copy no longer grows. The
         // backup's default time limit is therefore lifted. A limit from the operator still applies.
         self.pace.may_finish = order.limits.catch_up.is_none();
-        let ended = self.each(&cut.ends, |copy, cut, _, pace| copy.end(cut, pace));
+        let ended = self.each(&point.ends, |copy, point, _, pace| copy.end(point, pace));
         self.pace.may_finish = false;
         ended?;
-        for (group, led) in cut.ends {
+        for (group, led) in point.ends {
             let copy = self.copies.get_mut(&group).expect("it was chosen");
             if !copy.ends_at(led) {
                 copy.forget_journal(&self.target)?;
                 anyhow::bail!("Raft group {group} keeps changing its leader: try again later");
             }
         }
-        Ok((Progress { until: cut.progress, has_whole_transactions: true }, made_at_ms))
+        Ok((Progress { until: point.progress, has_whole_transactions: true }, made_at_ms))
     }
 
     /// Checks that the earlier backups are of this cluster, and returns the Raft groups to copy. A
@@ -248,15 +248,16 @@ impl Backup<'_> {
             .collect())
     }
 
-    /// Runs `step` on the copy of each group in `cuts`. If it fails for a group, the next attempt
+    /// Runs `step` on the copy of each group in `points`. If it fails for a group, the next attempt
     /// copies that group's journal from the start.
     fn each(
         &mut self,
-        cuts: &BTreeMap<RaftGroupId, GroupCut>,
-        step: impl Fn(&mut GroupCopy, GroupCut, &Target, &mut Pace<'_>) -> Result<()>,
+        points: &BTreeMap<RaftGroupId, GroupPoint>,
+        step: impl Fn(&mut GroupCopy, GroupPoint, &Target, &mut Pace<'_>) -> Result<()>,
     ) -> Result<()> {
-        for (group, copy) in self.copies.iter_mut().filter(|(group, _)| cuts.contains_key(group)) {
-            if let Err(error) = step(copy, cuts[group], &self.target, &mut self.pace) {
+        for (group, copy) in self.copies.iter_mut().filter(|(group, _)| points.contains_key(group))
+        {
+            if let Err(error) = step(copy, points[group], &self.target, &mut self.pace) {
                 return copy.forget_journal(&self.target).and(Err(error));
             }
         }
@@ -265,7 +266,7 @@ impl Backup<'_> {
 
     /// Chooses the replica from which a group is copied. An in-sync replica whose dense files are
     /// already copied, by this backup or the last one, is preferred to the leader.
-    fn choose_source(&mut self, found: &Survey, led: GroupCut) -> Result<()> {
+    fn choose_source(&mut self, found: &Survey, led: GroupPoint) -> Result<()> {
         let earlier = self.earlier.as_ref();
         let directory =
             earlier.and_then(|earlier| earlier.group(led.group)).map(|copied| copied.directory);
@@ -294,10 +295,10 @@ impl Backup<'_> {
             BTreeMap::from_iter(self.copies.iter().map(|(id, copy)| (id.0, copy.contents())));
         let files = self.copies.keys().map(|group| self.target.files(*group));
         let files = files.collect::<Result<Vec<GroupFiles>>>()?;
-        let mut source = UpToCut { dir: DirSource::new(path), groups: &groups, segment_bytes };
+        let mut source = UpToPoint { dir: DirSource::new(path), groups: &groups, segment_bytes };
         let alone = last_node(hello).of_cluster(&files, &mut source, kept_progress).map_err(
             |why| match why {
-                Unusable::MovedAtCut { .. } => why.into(),
+                Unusable::MovedAtPoint { .. } => why.into(),
                 Unusable::Other(why) => anyhow!("the backup can't be used: {why}"),
             },
         )?;
@@ -354,13 +355,13 @@ impl Backup<'_> {
 
 /// Reads the copied files of a backup, with zeros behind the last entry of each journal. An
 /// interrupted backup may have left further entries there.
-struct UpToCut<'a> {
+struct UpToPoint<'a> {
     dir: DirSource,
     groups: &'a BTreeMap<u32, GroupContents>,
     segment_bytes: u64,
 }
 
-impl SegmentSource for UpToCut<'_> {
+impl SegmentSource for UpToPoint<'_> {
     fn read(
         &mut self,
         group: RaftGroupId,

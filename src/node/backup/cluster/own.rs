@@ -10,7 +10,7 @@ use crate::disk::budget::{DiskShare, DiskUser};
 use crate::mail::{Question, ShardMail};
 use crate::metrics::NodeFacts;
 use hutong_core::shard::boundary::bucket::BucketEvent;
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_core::shard::report::bucket::BucketFacts;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,8 +36,8 @@ impl OwnShard {
         self.ask(Question::Bucket)?.context("this node is starting")
     }
 
-    pub fn visit(&self, visit: &Visit) -> Result<Vec<u8>> {
-        if let Visit::Files { group, question } = *visit {
+    pub fn admin_call(&self, call: &AdminCall) -> Result<Vec<u8>> {
+        if let AdminCall::Files { group, question } = *call {
             return answer(
                 &self.node.data_dir,
                 group,
@@ -48,7 +48,7 @@ impl OwnShard {
         // A backup's request goes to the shard twice: the first message lets the shard act on it,
         // and the second fetches the answer. A shard only answers a question after it has handled
         // the messages that came before it.
-        tell(&self.node.shards[self.shard], BucketEvent::Visit(visit.encode()));
-        self.ask(|reply| Question::Backup(visit.clone(), reply))
+        tell(&self.node.shards[self.shard], BucketEvent::AdminCall(call.encode()));
+        self.ask(|reply| Question::Backup(call.clone(), reply))
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::shards::Shard;
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_protocol::limits::PIN_MS_MAX;
 
 /// The time after which a backup renews its *pins*, the requests that keep shards from deleting
@@ -59,7 +59,7 @@ impl Pins {
         self.sent_at.set(Instant::now());
         let mut result = Ok(());
         for shard in self.shards.borrow().iter() {
-            let answer = shard.visit(&Visit::Pin { backup: self.backup, ms });
+            let answer = shard.admin_call(&AdminCall::Pin { backup: self.backup, ms });
             result = result.and(answer.map(drop));
         }
         result

@@ -14,10 +14,10 @@ use crate::bucket::claims::Claim;
 use crate::net::node_connection::{Dialer, NodeConnection};
 use hutong_core::metadata::layout::Layout;
 use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
-use hutong_core::shard::peers::backup_wire::{self, GroupCut, GroupPacks};
-use hutong_core::shard::peers::cut::{Cut, Indexes, Shards, leaderless};
+use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::backup_point::{BackupPoint, Indexes, Shards, leaderless};
+use hutong_core::shard::peers::backup_wire::{self, GroupPacks, GroupPoint};
 use hutong_core::shard::peers::hello::Hello;
-use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::peers::wire::{self, Request};
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 
@@ -51,14 +51,14 @@ pub(crate) struct Survey {
 /// One shard's report on the Raft groups of which it has a replica.
 struct Answer {
     shard: Shard,
-    groups: Vec<GroupCut>,
+    groups: Vec<GroupPoint>,
 }
 
 /// A shard that has a replica of a Raft group, with the state that it has reported for the group.
 #[derive(Clone, Copy)]
 pub(crate) struct Replica<'a> {
     pub shard: &'a Shard,
-    pub state: GroupCut,
+    pub state: GroupPoint,
 }
 
 /// A file that is read by asking its shard. Only a journal segment may change while it is read.
@@ -119,13 +119,14 @@ impl Shard {
         Ok(answer)
     }
 
-    pub fn visit(&self, visit: &Visit) -> Result<Vec<u8>> {
-        let answer = self.with(|own| own.visit(visit).map(Ok), |node| node.visit(visit.clone()))?;
+    pub fn admin_call(&self, call: &AdminCall) -> Result<Vec<u8>> {
+        let answer =
+            self.with(|own| own.admin_call(call).map(Ok), |node| node.admin_call(call.clone()))?;
         answer.map_err(|why| anyhow!("{self}: {why}"))
     }
 
-    fn cut(&self, hold_ms: u32) -> Result<Vec<GroupCut>> {
-        Ok(GroupCut::decode_all(&self.visit(&Visit::Cut { hold_ms })?)?)
+    fn backup_point(&self, hold_ms: u32) -> Result<Vec<GroupPoint>> {
+        Ok(GroupPoint::decode_all(&self.admin_call(&AdminCall::BackupPoint { hold_ms })?)?)
     }
 
     fn read(
@@ -136,7 +137,7 @@ impl Shard {
         into: &mut [u8],
     ) -> io::Result<(Identity, usize)> {
         let question = FileQuestion::Read { file, at, bytes: into.len() as u32 };
-        let answer = self.visit(&Visit::Files { group, question });
+        let answer = self.admin_call(&AdminCall::Files { group, question });
         let answer = answer.map_err(|why| io::Error::other(format!("{why:#}")))?;
         if answer.is_empty() {
             return Err(io::ErrorKind::NotFound.into());
@@ -160,7 +161,7 @@ impl Source for Shard {
 
     fn list(&self, group: RaftGroupId) -> Result<Listing> {
         Ok(backup_wire::listing(
-            &self.visit(&Visit::Files { group, question: FileQuestion::List })?,
+            &self.admin_call(&AdminCall::Files { group, question: FileQuestion::List })?,
         )?)
     }
 
@@ -200,7 +201,7 @@ impl Survey {
         let mut answers = Vec::new();
         let mut problem = Error::msg("no node answers");
         for shard in shards {
-            match shard.and_then(|shard| Ok(Answer { groups: shard.cut(0)?, shard })) {
+            match shard.and_then(|shard| Ok(Answer { groups: shard.backup_point(0)?, shard })) {
                 Ok(answer) => answers.push(answer),
                 Err(error) => problem = error,
             }
@@ -239,7 +240,7 @@ impl Survey {
     }
 
     /// The state of each of these Raft groups, as its leader has reported it.
-    pub fn leaders(&self, groups: &[RaftGroupId]) -> Result<BTreeMap<RaftGroupId, GroupCut>> {
+    pub fn leaders(&self, groups: &[RaftGroupId]) -> Result<BTreeMap<RaftGroupId, GroupPoint>> {
         groups.iter().map(|group| Ok((*group, self.leader(*group)?.state))).collect()
     }
 
@@ -266,7 +267,7 @@ impl Survey {
             if !groups.iter().any(|group| group.leads) {
                 continue;
             }
-            for packs in GroupPacks::decode_all(&shard.visit(&Visit::Packs)?)? {
+            for packs in GroupPacks::decode_all(&shard.admin_call(&AdminCall::Packs)?)? {
                 let leader = self.leader(packs.group);
                 if leader.is_ok_and(|leader| Rc::ptr_eq(&leader.shard.0, &shard.0)) {
                     all.insert(packs.group, packs);
@@ -299,17 +300,17 @@ impl Survey {
 
     /// Agrees with the leaders on the entry at which a backup ends each of these groups' journals.
     /// `appended` asks for the last entry of each leader.
-    pub fn cut(
+    pub fn backup_point(
         &self,
         groups: &[RaftGroupId],
         appended: &dyn Fn() -> Result<Indexes>,
-    ) -> Result<Cut> {
+    ) -> Result<BackupPoint> {
         let mut asking = Asking { found: self, appended, began: Instant::now() };
-        Cut::make(&mut asking, groups).map_err(|why| anyhow!("{why}: {WHEN_WELL}"))
+        BackupPoint::make(&mut asking, groups).map_err(|why| anyhow!("{why}: {WHEN_WELL}"))
     }
 }
 
-/// Lets `Cut::make` ask the shards of a survey where the backup's journals are to end.
+/// Lets `BackupPoint::make` ask the shards of a survey where the backup's journals are to end.
 struct Asking<'a> {
     found: &'a Survey,
     appended: &'a dyn Fn() -> Result<Indexes>,
@@ -321,14 +322,14 @@ impl Shards for Asking<'_> {
         self.found.answers.len()
     }
 
-    fn ask(&mut self, shard: usize, hold_ms: u32) -> Option<Vec<GroupCut>> {
-        self.found.answers[shard].shard.cut(hold_ms).ok()
+    fn ask(&mut self, shard: usize, hold_ms: u32) -> Option<Vec<GroupPoint>> {
+        self.found.answers[shard].shard.backup_point(hold_ms).ok()
     }
 
-    fn ask_for_schemas(&mut self, shard: usize) -> Option<Vec<GroupCut>> {
+    fn ask_for_schemas(&mut self, shard: usize) -> Option<Vec<GroupPoint>> {
         // A node of an earlier release refuses the question. Its cluster has no registry yet.
-        let answer = self.found.answers[shard].shard.visit(&Visit::SchemasCut).ok()?;
-        GroupCut::decode_all(&answer).ok()
+        let answer = self.found.answers[shard].shard.admin_call(&AdminCall::SchemasPoint).ok()?;
+        GroupPoint::decode_all(&answer).ok()
     }
 
     fn appended(&mut self) -> Result<Indexes, String> {

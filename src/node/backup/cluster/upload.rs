@@ -221,17 +221,20 @@ impl Backup<'_> {
             || Ok(found.packs()?.into_values().map(|told| (told.group, told.appended)).collect());
         let groups = Vec::from_iter(self.copies.keys().copied());
         let made_at_ms = now_ms();
-        let cut = found.cut(&groups, &appended)?;
+        let point = found.backup_point(&groups, &appended)?;
         ensure!(found.groups()? == groups, "Raft groups keep being added: try again later");
         for (group, copy) in &mut self.copies {
-            copy.follow(cut.ends[group], &mut self.pace)?;
-            ensure!(copy.ends_at(cut.ends[group]), "Raft group {group} keeps changing its leader");
+            copy.follow(point.ends[group], &mut self.pace)?;
+            ensure!(
+                copy.ends_at(point.ends[group]),
+                "Raft group {group} keeps changing its leader"
+            );
             copy.upload_held(&needed, &self.target, uploader, &mut self.pace)?;
         }
         pins.release();
         let hello = found.leader(CATALOG_GROUP)?.shard.hello();
-        let has_all_progress = cut.has_all_progress();
-        let kept_progress = Progress { until: cut.progress, has_whole_transactions: true };
+        let has_all_progress = point.has_all_progress();
+        let kept_progress = Progress { until: point.progress, has_whole_transactions: true };
         let Finished { contents, .. } = self.finish(hello, &kept_progress, made_at_ms)?;
         Ok((contents, has_all_progress))
     }

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use super::{DiskBudget, DiskUser, OPERATION_BYTES, WINDOW_MAX};
-use hutong_core::journal::page::align_up;
+use hutong_core::journal::buffer::align_up;
 
 /// A large transfer is split into pieces of about this many bytes or more. Smaller pieces would use
 /// up a cloud volume's operations. At 125 MB/s, such a piece takes a millisecond.

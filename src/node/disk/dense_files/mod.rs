@@ -21,10 +21,10 @@ use super::budget::spare_time::{PIECE_BYTES_MAX as PIECE_BYTES, Pace};
 use super::budget::{DiskBudget, DiskShare, DiskUser};
 use super::disk_room;
 use super::failure::{failure, is_bad_sector};
+use super::recycled::{Erasing, take_surplus};
 use super::removed::{Removed, remove_later};
 use super::ring::Ring;
 use super::segment_source::read_all;
-use super::spares::{Erasing, take_surplus};
 use crate::data_dir::{dense_path, group_dir, remove_if_there, segment_path};
 use crate::os::aligned::{AlignedMemory, open_direct, sync_dir};
 use hutong_core::dense::Storage;
@@ -306,11 +306,11 @@ impl Storage for DenseFiles {
         let leaves = room.map_err(fail)?;
         // On a nearly full disk, spare segments are left alone, so that their space stays available
         // to journals.
-        let is_spare = bytes >= self.ring.segment_bytes / 2
+        let may_take_recycled = bytes >= self.ring.segment_bytes / 2
             && disk_room::free_bytes(&self.data_dir) > 2 * self.ring.segment_bytes
             && take_surplus(&self.data_dir, self.ring, group, &path);
-        let opened =
-            open_direct(&path, true, if is_spare { 0 } else { libc::O_TRUNC }).map_err(fail)?;
+        let opened = open_direct(&path, true, if may_take_recycled { 0 } else { libc::O_TRUNC })
+            .map_err(fail)?;
         let begun = Begun { file: opened, bytes: 0, frees_space, leaves, behind: None };
         self.begun.insert((group, file), begun);
         Ok(())
@@ -384,8 +384,8 @@ mod tests {
     use super::*;
     use crate::data_dir::{group_files, names_in, prepare_group};
     use crate::disk::budget::spare_time::SpareTime;
+    use crate::disk::recycled::remove_segment;
     use crate::disk::segment_source::DirSource;
-    use crate::disk::spares::remove_segment;
     use hutong_core::journal::format::SegmentHeader;
     use hutong_core::journal::source::SegmentSource;
     use hutong_protocol::model::ids::NodeId;
@@ -471,14 +471,14 @@ mod tests {
     }
 
     #[test]
-    fn a_large_file_takes_a_spare_that_the_ring_does_not_need_and_keeps_nothing_of_it() {
-        for (segments, spares, kib, left) in
+    fn a_large_file_takes_a_recycled_segment_that_the_ring_does_not_need_and_keeps_nothing_of_it() {
+        for (segments, recycled_segments, kib, left) in
             [(9, 2, 900, 1), (9, 2, 1100, 1), (9, 2, 100, 2), (9, 1, 900, 1), (3, 2, 900, 2)]
         {
             let (dir, mut files) = new_files();
             let group = group_dir(&dir, GROUP);
-            for number in 0..spares + segments {
-                let kind = if number < spares { "spare" } else { "segment" };
+            for number in 0..recycled_segments + segments {
+                let kind = if number < recycled_segments { "spare" } else { "segment" };
                 fs::write(group.join(format!("{kind}-{number:020}.journal")), vec![1; 1 << 20])
                     .unwrap();
             }

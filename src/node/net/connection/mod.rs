@@ -21,7 +21,7 @@ use super::frames::{Cut, Partial};
 use super::transport::Transport;
 use crate::driver::shard_io::{Lack, ShardIo};
 use crate::os::executor::spawn_local;
-use hutong_core::journal::page::Page;
+use hutong_core::journal::buffer::Buffer;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::ResponseSlice;
 use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, ListenerId};
@@ -168,13 +168,13 @@ impl Connection {
 
     /// Calls `show` with each page that unsent responses to a client keep in memory. Connections to
     /// other nodes are skipped, since they have their own limit.
-    pub(crate) fn unread_pages(&self, mut show: impl FnMut(&Page)) {
+    pub(crate) fn unread_buffers(&self, mut show: impl FnMut(&Buffer)) {
         if self.to_node.get() {
             return;
         }
         for part in self.queue.borrow().iter() {
-            if let ResponseSlice::Page { page, .. } = part {
-                show(page);
+            if let ResponseSlice::Buffer { buffer, .. } = part {
+                show(buffer);
             }
         }
     }
@@ -470,7 +470,7 @@ impl Connection {
 fn bytes_of(part: &ResponseSlice) -> &[u8] {
     match part {
         ResponseSlice::Bytes(bytes) => bytes,
-        ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],
+        ResponseSlice::Buffer { buffer, start, end } => &buffer.bytes()[*start..*end],
     }
 }
 

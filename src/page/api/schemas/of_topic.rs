@@ -12,7 +12,7 @@ use super::readable;
 use crate::page::api::Visitor;
 use crate::page::api::records::{ALL, read};
 use crate::page::form::Form;
-use crate::page::limits::{PAGE_RANGES_MAX, PAGE_SAMPLE_OFFSETS};
+use crate::page::limits::{WEB_UI_RANGES_MAX, WEB_UI_SAMPLE_OFFSETS};
 use crate::page::problem::{Problem, Result};
 use crate::schemas::{Subjects, Version, Which, field_of, name_in_words, named_in};
 use hutong_client::topic::offsets::offsets;
@@ -92,13 +92,13 @@ pub fn subjects(visitor: &mut Visitor<'_>, topics: &[impl AsRef<str>]) -> Result
 fn name_in_newest(visitor: &mut Visitor<'_>, form: &Form, part: Part) -> Result<Option<Name>> {
     let mut topic = visitor.topic(form)?;
     topic.partitions.retain(|partition| *partition.leader_id >= 0);
-    topic.partitions.truncate(PAGE_RANGES_MAX);
+    topic.partitions.truncate(WEB_UI_RANGES_MAX);
     let all = offsets(&mut visitor.cluster, std::slice::from_ref(&topic)).into_iter();
     let known = all.filter_map(|((_, partition), ends)| Some((partition, ends.ok()?)));
     let Some((partition, ends)) = known.max_by_key(|(_, ends)| ends.latest - ends.earliest) else {
         return Ok(None);
     };
-    let range = (ends.latest - PAGE_SAMPLE_OFFSETS).max(ends.earliest)..ends.latest;
+    let range = (ends.latest - WEB_UI_SAMPLE_OFFSETS).max(ends.earliest)..ends.latest;
     let mut found = None;
     read(&mut visitor.cluster, &topic, partition, range, ALL, Instant::now(), |record| {
         // A field of eight bytes is more likely a binary number.

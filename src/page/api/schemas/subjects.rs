@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::readable::{self, Named, topic_of};
 use crate::page::api::{Visitor, cut};
 use crate::page::form::Form;
-use crate::page::limits::{PAGE_ROWS_MAX, PAGE_SUBJECT_DETAILS_MAX, PAGE_WORK_TIME};
+use crate::page::limits::{WEB_UI_ROWS_MAX, WEB_UI_SUBJECT_DETAILS_MAX, WEB_UI_WORK_TIME};
 use crate::page::problem::{Problem, Result};
 use crate::schemas::{Document, Failure, Registry, Which};
 use hutong_schema::Schema;
@@ -22,10 +22,10 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (mut names, fits) = (registry.subjects(false)?, form.filter());
     names.retain(|name| fits(name));
     let mut names = readable::only_readable(visitor, names, |name| name)?;
-    let omitted = cut(&mut names, PAGE_ROWS_MAX);
-    let until = Instant::now() + PAGE_WORK_TIME;
+    let omitted = cut(&mut names, WEB_UI_ROWS_MAX);
+    let until = Instant::now() + WEB_UI_WORK_TIME;
     let rows = names.iter().enumerate().map(|(at, name)| {
-        let is_detailed = at < PAGE_SUBJECT_DETAILS_MAX && Instant::now() < until;
+        let is_detailed = at < WEB_UI_SUBJECT_DETAILS_MAX && Instant::now() < until;
         match is_detailed.then(|| registry.version(name, Which::Latest)) {
             Some(Ok(latest)) => json!({
                 "name": name,
@@ -100,9 +100,9 @@ pub(super) fn for_people(
     }
 }
 
-/// A list of at most [`PAGE_ROWS_MAX`] rows, with the number of those that it omits.
+/// A list of at most [`WEB_UI_ROWS_MAX`] rows, with the number of those that it omits.
 pub(super) fn rows(mut all: impl Iterator<Item = Value>) -> Value {
-    let rows = Value::from_iter(all.by_ref().take(PAGE_ROWS_MAX));
+    let rows = Value::from_iter(all.by_ref().take(WEB_UI_ROWS_MAX));
     let mut list = json!({ "omitted": all.count() });
     list["rows"] = rows;
     list

@@ -177,7 +177,7 @@ fn an_overwritten_value_leaves_all_disks_by_its_deadline_while_its_topic_is_in_t
 fn a_node_that_gets_a_snapshot_and_then_goes_on_alone_has_the_trash() {
     let cluster = &mut Cluster::with_topic(3);
     cluster.kill(2);
-    cluster.give_up_journal(2);
+    cluster.discard_journal(2);
     cluster.run_ms(3000);
     put(cluster, ("t", 0), &["a", "b"]);
     let id = delete(cluster, "t");

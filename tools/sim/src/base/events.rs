@@ -18,7 +18,7 @@ pub enum Event {
     /// A node's dial has reached the other node, or has failed.
     Dial { link: u64, since: u64 },
     /// Something reaches one end of a connection between two nodes.
-    Parcel { link: u64, to: usize },
+    Packet { link: u64, to: usize },
     /// Frames of a client reach its node.
     Request { connection: u64 },
     /// Bytes of a node reach a client.

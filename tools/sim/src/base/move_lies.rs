@@ -6,7 +6,7 @@ use crate::base::lie::Lie;
 use crate::kafka::{Record, Role, wire};
 use hutong_core::journal::format::checksum;
 use hutong_core::metadata::{Catalog, Command, MoveChange};
-use hutong_core::moves::{Adoption, Arrival, Body, Envelope, Holding, Image, Offer};
+use hutong_core::moves::{Adoption, Arrival, Body, Envelope, Holding, Offer, StateSnapshot};
 use hutong_core::partition::Partition;
 use hutong_core::shard::log::Log;
 use hutong_core::shard::message::ShardMessage;
@@ -55,9 +55,9 @@ pub fn falsified(lie: Lie, message: &ShardMessage, to: &Receiver<'_>) -> Option<
 /// The answer that a source gets to an image, which then never reaches the group `to`.
 pub fn early_adoption(lie: Lie, to: RaftGroupId, message: &Bytes) -> Option<ShardMessage> {
     let sent = Envelope::decode(message).ok().filter(|_| lie == Lie::AdoptsEarly)?;
-    let Body::Offers { offer: Offer::Image(part), .. } = &sent.body else { return None };
+    let Body::Offers { offer: Offer::StateSnapshot(part), .. } = &sent.body else { return None };
     let adoption = Some(Adoption { attempt: part.attempt, term: Term(1), index: LogIndex(0) });
-    let end = Image::decode(&part.bytes).ok()?.epochs.end;
+    let end = StateSnapshot::decode(&part.bytes).ok()?.epochs.end;
     let body = Body::Holds(Holding { end, is_in_sync: true, draft: None, adoption });
     let message = Envelope { from: to, body, ..sent }.encode();
     Some(ShardMessage::Move { group: sent.from, message })
@@ -78,26 +78,26 @@ fn offer(lie: Lie, message: &Bytes) -> Option<Bytes> {
     let mut envelope = Envelope::decode(message).ok()?;
     let Body::Offers { offer, .. } = &mut envelope.body else { return None };
     match (lie, offer) {
-        (Lie::MovesTooLittle, Offer::Excerpt(excerpt)) => {
-            let (second, _) = batches(&excerpt.batches).nth(1)?;
-            excerpt.batches = excerpt.batches.slice(second.start..);
+        (Lie::MovesTooLittle, Offer::CopiedRange(copied_range)) => {
+            let (second, _) = batches(&copied_range.batches).nth(1)?;
+            copied_range.batches = copied_range.batches.slice(second.start..);
         }
-        (Lie::MovesWithoutAborts, Offer::Excerpt(excerpt)) => {
+        (Lie::MovesWithoutAborts, Offer::CopiedRange(copied_range)) => {
             let is_abort = |record: &Record| record.role == Role::Marker { commit: false };
-            excerpt.batches = without(&excerpt.batches, is_abort)?;
+            copied_range.batches = without(&copied_range.batches, is_abort)?;
         }
-        (Lie::MovesWithoutTombstones, Offer::Excerpt(excerpt)) => {
+        (Lie::MovesWithoutTombstones, Offer::CopiedRange(copied_range)) => {
             let is_tombstone = |record: &Record| record.key.is_some() && record.value.is_none();
-            excerpt.batches = without(&excerpt.batches, is_tombstone)?;
+            copied_range.batches = without(&copied_range.batches, is_tombstone)?;
         }
-        (Lie::MovesWithoutProducers | Lie::MovesWithoutQueues, Offer::Image(part)) => {
-            let mut image = Image::decode(&part.bytes).ok()?;
+        (Lie::MovesWithoutProducers | Lie::MovesWithoutQueues, Offer::StateSnapshot(part)) => {
+            let mut state_snapshot = StateSnapshot::decode(&part.bytes).ok()?;
             match lie {
-                Lie::MovesWithoutQueues => image.queues.clear(),
+                Lie::MovesWithoutQueues => state_snapshot.queues.clear(),
                 // That is an empty list.
-                _ => image.producers = vec![0; 8],
+                _ => state_snapshot.producers = vec![0; 8],
             }
-            part.bytes = image.encode();
+            part.bytes = state_snapshot.encode();
             part.sum = checksum(&part.bytes);
         }
         _ => return None,

@@ -62,7 +62,7 @@ pub fn describe(bytes: &[u8]) -> String {
 pub fn newest_catalog(bytes: &[u8]) -> Option<u64> {
     let marks = frames(bytes).filter_map(|frame| match request(&frame)? {
         Request::Catalog(mark) => Some(mark),
-        Request::News(news) => news.catalog,
+        Request::Gossip(gossip) => gossip.catalog,
         _ => None,
     });
     marks.map(|mark| mark.version).max()

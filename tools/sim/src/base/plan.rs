@@ -122,7 +122,7 @@ pub struct Plan {
     /// Set in a run with transactions.
     pub transactions: Option<Load>,
     pub share_groups: usize,
-    pub step_items: usize,
+    pub slice_items: usize,
     /// Each node's rack. Empty in a run without racks.
     pub racks: Vec<&'static str>,
     /// The parameters of tiered storage, or `None` in a run without a bucket.
@@ -246,7 +246,7 @@ impl Plan {
             settling: Settling::OFF,
             transactions: None,
             share_groups: 0,
-            step_items: hutong_protocol::limits::STEP_ITEMS,
+            slice_items: hutong_protocol::limits::SLICE_ITEMS,
             racks: Vec::new(),
             bucket: None,
             lasting: Lasting::default(),

@@ -86,7 +86,7 @@ counts! {
         repaired: "entries mended",
         /// Groups that were opened without their journals, because other nodes had already trimmed
         /// the damaged entries.
-        given_up: "groups given up",
+        discarded: "groups given up",
         /// Changes of the cluster's nodes and groups, and the groups that nodes got by them.
         changes: "changes of members",
         groups_moved: "groups moved",
@@ -108,7 +108,7 @@ counts! {
         checkpoints: "checkpoints",
         /// How many members discarded a group's journal to get a snapshot.
         snapshots: "snapshots",
-        filling_votes: "votes during a snapshot",
+        votes_while_installing: "votes during a snapshot",
         /// How many snapshots were offered so that a member could free its full disk.
         reliefs: "offers to full disks",
         /// How often a check found a replica still damaged because of a block of dead letters.
@@ -148,7 +148,7 @@ counts! {
         merged: "merged",
         compacted: "compacted",
         /// Files of compaction that were reported while their job went on.
-        pieces: "as early pieces",
+        output_files: "as early pieces",
         /// Files that were made from other nodes' records.
         pulled: "pulled",
         /// Files that were made on a full disk.
@@ -232,7 +232,7 @@ counts! {
 counts! {
     /// The events of a mirror topic.
     MirrorCounts {
-        excerpts: "excerpts mirrored",
+        copied_ranges: "excerpts mirrored",
         misfits: "refused for their place",
         refused: "records of producers refused",
         produced: "taken after a promotion",
@@ -246,7 +246,7 @@ counts! {
         cancelled: "cancelled",
         /// How often a sealed partition was reopened for another attempt.
         reopened: "reopened",
-        excerpts: "excerpts",
+        copied_ranges: "excerpts",
         gaps: "offsets left out of copies",
         inherited: "open transactions that moved along",
         uploaded: "copies uploaded during their move",

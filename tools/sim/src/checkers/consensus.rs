@@ -11,8 +11,8 @@ use crate::base::PartitionId;
 use crate::checkers::ledger::Ledger;
 use crate::checkers::placement::Placement;
 use crate::machine::Host;
+use hutong_core::journal::buffer::Buffer;
 use hutong_core::journal::format::{Entry, EntryHead};
-use hutong_core::journal::page::Page;
 use hutong_core::journal::source::SegmentSource;
 use hutong_core::metadata::Layout;
 use hutong_core::shard::Shard;
@@ -128,16 +128,16 @@ impl Consensus {
         node: usize,
         group: RaftGroupId,
         position: Position,
-        page: &Page,
+        buffer: &Buffer,
     ) -> Result<(), String> {
-        if is_clear(page) {
+        if is_clear(buffer) {
             let flushed = self.flushed.get(&(node, group.0)).copied().unwrap_or(0);
             if position.0 < flushed {
                 return Err(format!("consensus: node {node} clears {position}, which is flushed"));
             }
             return Ok(());
         }
-        let mut rest = page.bytes();
+        let mut rest = buffer.bytes();
         let mut position = position;
         while !rest.is_empty() {
             let head = EntryHead::read(rest, position);
@@ -178,9 +178,9 @@ impl Consensus {
         node: usize,
         group: RaftGroupId,
         position: Position,
-        page: &Page,
+        buffer: &Buffer,
     ) -> Result<(), String> {
-        let entry = Entry::read(page.bytes(), position)
+        let entry = Entry::read(buffer.bytes(), position)
             .ok_or_else(|| format!("consensus: node {node} repairs with what is no entry"))?;
         let at = entry.header.index.0 as usize - 1;
         let committed = self.committed.get(&group.0).and_then(|entries| *entries.get(at)?);
@@ -209,12 +209,12 @@ impl Consensus {
         node: usize,
         group: RaftGroupId,
         position: Position,
-        page: &Page,
+        buffer: &Buffer,
     ) -> Result<(), String> {
-        if is_clear(page) {
+        if is_clear(buffer) {
             return Ok(());
         }
-        let head = EntryHead::read(page.bytes(), position);
+        let head = EntryHead::read(buffer.bytes(), position);
         let known = head.and_then(|head| {
             let written = self.written.get(&(node, group.0))?;
             let entry = written.get(head.header.index.0 as usize - 1)?;
@@ -222,7 +222,7 @@ impl Consensus {
         });
         match known {
             Some(_) => Ok(()),
-            None => self.wrote(node, group, position, page),
+            None => self.wrote(node, group, position, buffer),
         }
     }
 
@@ -322,9 +322,9 @@ impl Consensus {
             let applied = group.log.applied();
             let flush = group.log.progress().flush.0;
             // A replica that is being filled has discarded its earlier data.
-            let counts = if group.is_filling() { 0 } else { flush };
+            let counts = if group.is_installing() { 0 } else { flush };
             let before = self.flushed.insert((node, id), counts).unwrap_or(0);
-            if !group.is_filling() {
+            if !group.is_installing() {
                 self.had.remove(&(node, id));
             } else if before > 0 {
                 self.had.insert((node, id), before);
@@ -521,6 +521,6 @@ impl Consensus {
 }
 
 /// Whether a page consists of zeros, with which journals mark the unused part of a segment.
-pub fn is_clear(page: &Page) -> bool {
-    page.bytes().iter().all(|byte| *byte == 0)
+pub fn is_clear(buffer: &Buffer) -> bool {
+    buffer.bytes().iter().all(|byte| *byte == 0)
 }

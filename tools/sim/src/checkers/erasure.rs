@@ -25,12 +25,12 @@ impl Checker<'_> {
             return None;
         }
         replicas(self.hosts).find_map(|(node, group)| {
-            let why = self.with_remains(group).or_else(|| self.search(node, group))?;
+            let why = self.with_dead_extents(group).or_else(|| self.search(node, group))?;
             Some(format!("node {node}, group {}: {why}", group.log.id))
         })
     }
 
-    fn with_remains(&self, group: &Replica) -> Option<String> {
+    fn with_dead_extents(&self, group: &Replica) -> Option<String> {
         let first = group.log.journal.start().0 / self.plan.segment_bytes;
         let mut files = group.log.settled.manifest.files().iter();
         let (id, _) =

@@ -38,7 +38,7 @@ impl Checker<'_> {
             let host = &self.hosts[node];
             let is_full = host.full_until > self.now && group.log.space_deadline().is_some();
             // Repairs and snapshots need room, and a node may need them before it can serve.
-            if !is_full || !host.is_ready() || host.is_damaged() || group.is_filling() {
+            if !is_full || !host.is_ready() || host.is_damaged() || group.is_installing() {
                 return None;
             }
             let first = group.log.journal.locate(group.log.journal.start()).0;

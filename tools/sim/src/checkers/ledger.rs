@@ -255,7 +255,7 @@ impl Ledger {
         if index > journal.applied {
             let read = || {
                 Written::of(
-                    &Entry::of_page(bytes, head.header.position),
+                    &Entry::of_buffer(bytes, head.header.position),
                     self.now,
                     self.has_letters,
                 )
@@ -284,11 +284,13 @@ impl Ledger {
                 if let moves::Record::Copying(key) = record {
                     self.partitions.entry(key).or_default().adopted_until = None;
                 }
-                let Ok(Some((key, image))) = journal.moves.apply(record) else { continue };
+                let Ok(Some((key, state_snapshot))) = journal.moves.apply(record) else { continue };
                 let history = self.partitions.entry(key).or_default();
-                history.log_start = history.log_start.max(image.log_start.0);
+                history.log_start = history.log_start.max(state_snapshot.log_start.0);
                 let mut open = std::mem::take(&mut history.open);
-                open.retain(|_, offsets| history.batch_offset(offsets[0]) >= image.log_start.0);
+                open.retain(|_, offsets| {
+                    history.batch_offset(offsets[0]) >= state_snapshot.log_start.0
+                });
                 history.open = open;
                 history.adopted_until = Some(history.records.len() as i64);
                 let firsts =

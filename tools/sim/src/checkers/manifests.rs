@@ -44,7 +44,7 @@ impl Checker<'_> {
         }
         let host = &self.hosts[node];
         let Some(group) = host.held(id) else { return Ok(()) };
-        if group.is_filling() {
+        if group.is_installing() {
             self.hosts[node].unchecked.insert(id);
             return Ok(());
         }

@@ -18,7 +18,7 @@ use crate::kafka::{Record, Role};
 pub struct Source {
     pub partition: Option<PartitionId>,
     /// Each excerpt and its end, by its `from`.
-    pub excerpts: BTreeMap<i64, (Bytes, i64)>,
+    pub copied_ranges: BTreeMap<i64, (Bytes, i64)>,
     pub records: BTreeMap<i64, Record>,
     pub acknowledged_end: i64,
     /// Whether a client has asked for the promotion.

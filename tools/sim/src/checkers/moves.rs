@@ -84,7 +84,7 @@ impl Checker<'_> {
             }
             gaps += u64::from(record.role == Role::Gap);
         }
-        self.report.moves.excerpts += 1;
+        self.report.moves.copied_ranges += 1;
         self.report.moves.gaps += gaps;
         Ok(())
     }
@@ -137,7 +137,7 @@ impl Checker<'_> {
             let own = group.log.partitions.iter().map(|partition| &partition.key);
             let mut deleted =
                 own.chain(moves.arrivals().keys()).filter(|key| catalog.was_deleted(**key));
-            let key = moves.seals().keys().next().or_else(|| deleted.next())?;
+            let key = moves.fences().keys().next().or_else(|| deleted.next())?;
             Some(format!("moves: node {node} keeps partition key {key} in group {}", group.log.id))
         })
     }

@@ -126,7 +126,7 @@ impl Placement {
 
     fn apply(&mut self, position: Position, bytes: &[u8]) {
         let Some(catalog) = &mut self.catalog else { return };
-        let entry = Entry::of_page(bytes, position);
+        let entry = Entry::of_buffer(bytes, position);
         let mut changed = false;
         for (_, data) in entry.runs().filter(|(run, _)| run.kind == RunKind::Command) {
             if let Ok(command) = Command::decode(entry.data(data)) {

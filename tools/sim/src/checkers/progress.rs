@@ -30,7 +30,7 @@ impl ProgressCheck {
     /// Checks a shard after a turn.
     pub fn turned(&mut self, node: usize, shard: &Shard) -> Result<(), String> {
         for group in shard.groups().iter() {
-            if group.is_filling() {
+            if group.is_installing() {
                 self.fills(node, group.log.id);
                 continue;
             }

@@ -11,7 +11,7 @@ use hutong_core::journal::format::Entry;
 /// What isn't repaired yet.
 pub fn all_repaired(hosts: &[Host]) -> Result<(), String> {
     for (node, host) in hosts.iter().enumerate() {
-        if let Some(group) = host.replicas().find(|group| group.is_filling()) {
+        if let Some(group) = host.replicas().find(|group| group.is_installing()) {
             let id = group.log.id;
             return Err(format!("liveness: node {node} still waits for a snapshot of group {id}"));
         }

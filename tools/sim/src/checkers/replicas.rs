@@ -15,7 +15,7 @@ use hutong_core::shard::Shard;
 use hutong_protocol::model::ids::RaftGroupId;
 
 /// How long it may take all shards to hear of a change of voters while there are no faults.
-const NEWS_TIME: u64 = 3 * SECOND;
+const GOSSIP_TIME: u64 = 3 * SECOND;
 
 /// The voters of all groups, and what the shards have said of them.
 #[derive(Debug, Default)]
@@ -101,9 +101,9 @@ impl Replicas {
         };
         let Some(voters) = self.groups.get_mut(&group) else { return Ok(()) };
         let (listed, in_sync_nodes) = (nodes(replicas), nodes(in_sync));
-        let is_old_news = |at: u64| answer.is_calm && at + NEWS_TIME < answer.asked_at;
+        let has_spread = |at: u64| answer.is_calm && at + GOSSIP_TIME < answer.asked_at;
         for (node, voter) in &mut voters.present {
-            let must_know = voter.known_to.contains(&answer.from) || is_old_news(voter.since);
+            let must_know = voter.known_to.contains(&answer.from) || has_spread(voter.since);
             if must_know && !listed.contains(node) {
                 return fault(format!("node {node} is a voter"));
             }
@@ -112,7 +112,7 @@ impl Replicas {
             }
         }
         for node in in_sync_nodes.iter().filter(|node| !voters.present.contains_key(node)) {
-            if voters.removed_at.get(node).is_none_or(|at| is_old_news(*at)) {
+            if voters.removed_at.get(node).is_none_or(|at| has_spread(*at)) {
                 return fault(format!("node {node} has no vote"));
             }
         }

@@ -86,7 +86,7 @@ impl Checker<'_> {
             connected.contains(&other)
                 && host.is_up()
                 && !host.is_damaged()
-                && host.held(group).is_some_and(|replica| !replica.is_filling())
+                && host.held(group).is_some_and(|replica| !replica.is_installing())
         };
         let reached = voters.iter().filter(|voter| is_usable(voter.0 as usize));
         let lacks_catalog = group == CATALOG_GROUP && self.hosts[node].held(group).is_none();
@@ -101,7 +101,7 @@ impl Checker<'_> {
         let consensus = &self.checks.consensus;
         let Some(group) = consensus.group_of(partition) else { return false };
         let key = consensus.placement.keys[partition];
-        let is_sealed = |replica: &Replica| replica.log.stores.moves.seals().contains_key(&key);
+        let is_fenced = |replica: &Replica| replica.log.stores.moves.fences().contains_key(&key);
         let knows = |catalog: &Catalog| catalog.stored_partition(key).is_some();
         self.hosts.iter().enumerate().any(|(node, host)| {
             let has_catalog = host.is_ready()
@@ -109,7 +109,7 @@ impl Checker<'_> {
                 && host.catalog_version() == self.newest_catalog_near(node)
                 // News also comes over a link that works in one direction, or has failed since.
                 && host.node.as_ref().is_some_and(|it| it.heard_catalog <= host.catalog_version())
-                && !host.held(RaftGroupId(group)).is_some_and(is_sealed);
+                && !host.held(RaftGroupId(group)).is_some_and(is_fenced);
             self.reaches_majority(node, RaftGroupId(group))
                 && (has_catalog || self.reaches_majority(node, CATALOG_GROUP))
         })

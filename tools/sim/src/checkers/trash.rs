@@ -52,7 +52,7 @@ impl Checker<'_> {
         for topic in agreed.trash().iter().map(|trashed| &trashed.topic) {
             let lacking = topic.partitions.iter().position(|placement| {
                 running.shard.groups().get(placement.group).is_some_and(|group| {
-                    !group.is_filling() && group.log.partitions.by_key(placement.key).is_none()
+                    !group.is_installing() && group.log.partitions.by_key(placement.key).is_none()
                 })
             });
             if let Some(number) = lacking {

@@ -15,7 +15,7 @@ use crate::kafka::{
 use crate::world::World;
 use hutong_protocol::kafka::compact::retain;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::mirror::{Excerpt, FROM_BYTES, MIRROR_ACKS};
+use hutong_protocol::kafka::mirror::{CopiedRange, FROM_BYTES, MIRROR_ACKS};
 use hutong_protocol::kafka::record_batch::{
     NewRecord, Producer, build_full_batch, build_timed_batch, set_base_offset_and_epoch,
 };
@@ -65,8 +65,8 @@ impl Owner {
 fn make_up(world: &mut World) -> Result<(), String> {
     let (timestamp, is_large) = (world.timestamp(0), world.plan.settling.has_large_runs);
     let (source, random) = (&mut world.checks.mirror, &mut world.random);
-    let from = source.excerpts.last_key_value().map_or(0, |(_, (_, end))| *end);
-    let (mut excerpt, mut next) = (Excerpt::new(from, 0), from);
+    let from = source.copied_ranges.last_key_value().map_or(0, |(_, (_, end))| *end);
+    let (mut copied_range, mut next) = (CopiedRange::new(from, 0), from);
     for _ in 0..random.below(4) {
         let keys = Vec::from_iter((0..random.between(1, 5)).map(|_| {
             let key = random.below(40) as u32;
@@ -85,17 +85,17 @@ fn make_up(world: &mut World) -> Result<(), String> {
         retain(&whole, &mut Vec::new(), &mut batch, |record| {
             record.offset + 1 == next || random.chance(80)
         });
-        excerpt.add(&batch);
+        copied_range.add(&batch);
     }
     if next == from || random.chance(30) {
         next += random.pick(&[1, 1, 9]);
-        excerpt.add_marker(next - 1, timestamp);
+        copied_range.add_marker(next - 1, timestamp);
     }
-    let bytes = excerpt.finish();
+    let bytes = copied_range.finish();
     source
         .records
         .extend(wire::stored(&bytes[FROM_BYTES..])?.iter().map(|record| (record.offset, *record)));
-    source.excerpts.insert(from, (bytes, next));
+    source.copied_ranges.insert(from, (bytes, next));
     Ok(())
 }
 
@@ -155,7 +155,12 @@ impl Behaviour for Mirror {
             list_offsets(world, id, &[partition], LATEST, false);
             return again;
         };
-        let next = world.checks.mirror.excerpts.range(end..).map(|(_, excerpt)| excerpt.clone());
+        let next = world
+            .checks
+            .mirror
+            .copied_ranges
+            .range(end..)
+            .map(|(_, copied_range)| copied_range.clone());
         let mut next = Vec::from_iter(next.take(4));
         if world.random.chance(5) {
             next.reverse();
@@ -163,11 +168,11 @@ impl Behaviour for Mirror {
         if world.random.chance(2) {
             let start = world.random.below(end as u64 / 2 + 1) as i64;
             world.checks.visibility.deletes(partition, start);
-            next.push((Excerpt::new(start, 0).finish(), start));
+            next.push((CopiedRange::new(start, 0).finish(), start));
         }
-        for (excerpt, end) in next {
+        for (copied_range, end) in next {
             self.sent.push_back(end);
-            send(world, id, partition, MIRROR_ACKS, excerpt);
+            send(world, id, partition, MIRROR_ACKS, copied_range);
         }
         again
     }
@@ -183,7 +188,7 @@ impl Behaviour for Mirror {
             (Reply::Told { code: ErrorCode::NONE }, Some(end)) => {
                 let source = &mut world.checks.mirror;
                 source.acknowledged_end = source.acknowledged_end.max(end);
-                world.report.mirror.excerpts += 1;
+                world.report.mirror.copied_ranges += 1;
                 self.end = self.end.map(|known| known.max(end));
             }
             _ => self.end = None,

@@ -6,8 +6,8 @@ use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::kafka::{Reply, What};
 use crate::machine::access::FIRST_LISTENER;
 use crate::world::World;
+use hutong_core::shard::peers::admin_call::{AdminCall, Change};
 use hutong_core::shard::peers::hello::Hello;
-use hutong_core::shard::peers::visit::{Change, Visit};
 use hutong_core::shard::peers::wire::Request;
 use hutong_protocol::duplex::{Kind, Serial, put};
 use hutong_protocol::security::names::TlsPeer;
@@ -24,7 +24,7 @@ pub struct Operator {
     waiting_since: Option<u64>,
     next_at: u64,
     /// The request that follows once the hello on this connection is answered.
-    unsent: Option<(u64, Visit)>,
+    unsent: Option<(u64, AdminCall)>,
 }
 
 impl Behaviour for Operator {
@@ -36,13 +36,13 @@ impl Behaviour for Operator {
         }
         link.hang_up(world);
         (self.waiting_since, self.unsent) = (None, None);
-        let (place, visit) = match world.next_rise() {
+        let (place, call) = match world.next_rise() {
             Some(rise) => rise,
             None if !world.plan.has_changes() && world.is_loaded() => return again,
             None if world.is_loaded() && world.now < self.next_at => return again,
             None => {
                 let Some(change) = world.next_change() else { return again };
-                (world.random_place(), Visit::Change(change))
+                (world.random_place(), AdminCall::Change(change))
             }
         };
         // A shard that starts doesn't know the rights of users yet. It only trusts a node.
@@ -52,14 +52,14 @@ impl Behaviour for Operator {
         };
         let Some(id) = link.connection else { return again };
         self.waiting_since = Some(world.now);
-        if let Visit::Change(Change::Add { node, .. }) = &visit {
+        if let AdminCall::Change(Change::Add { node, .. }) = &call {
             world.prepare(node.0 as usize);
         }
-        world.trace.event(world.now, &[21, id], || format!("{place:?} is asked for {visit:?}"));
+        world.trace.event(world.now, &[21, id], || format!("{place:?} is asked for {call:?}"));
         let mut hello = Vec::new();
-        Request::Hello(Hello::of_visitor("")).encode(&mut hello);
+        Request::Hello(Hello::of_admin_client("")).encode(&mut hello);
         ask(world, id, 0, What::Hello, &hello);
-        self.unsent = Some((id, visit));
+        self.unsent = Some((id, call));
         again
     }
 
@@ -67,10 +67,10 @@ impl Behaviour for Operator {
     fn told(&mut self, world: &mut World, reply: Reply) {
         // Only the answer to the hello comes as a frame.
         if matches!(reply, Reply::Frame(_)) {
-            if let Some((id, visit)) = self.unsent.take() {
-                let asked = visit.encode();
-                let what = match visit {
-                    Visit::Change(change) => What::Change(change),
+            if let Some((id, call)) = self.unsent.take() {
+                let asked = call.encode();
+                let what = match call {
+                    AdminCall::Change(change) => What::Change(change),
                     _ => What::Raise,
                 };
                 ask(world, id, 1, what, &asked);

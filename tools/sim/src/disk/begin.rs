@@ -29,8 +29,8 @@ impl Disk {
             return Err(format!("asked for while one is out: {other:.200?}"));
         }
         match *operation {
-            WriteJournal { group, write, segment, at, ref page } => {
-                self.check_write(group, write, segment, at, page.bytes().len() as u64)
+            WriteJournal { group, write, segment, at, ref buffer } => {
+                self.check_write(group, write, segment, at, buffer.bytes().len() as u64)
             }
             ReadJournal { at, bytes, .. } => {
                 let aligned = at.is_multiple_of(4096) && bytes.is_multiple_of(4096) && bytes > 0;
@@ -67,12 +67,13 @@ impl Disk {
         // Repairs of damaged entries have a limit of their own.
         let mut out = 0;
         for operation in self.operations.values() {
-            let WriteJournal { group: of, write: other, segment: file, at: from, page } = operation
+            let WriteJournal { group: of, write: other, segment: file, at: from, buffer } =
+                operation
             else {
                 continue;
             };
             out += usize::from(*of == group && other.purpose == write.purpose);
-            let apart = from + page.bytes().len() as u64 <= at || at + bytes <= *from;
+            let apart = from + buffer.bytes().len() as u64 <= at || at + bytes <= *from;
             if *of == group && *file == segment && !apart {
                 return Err(format!("writes {other} and {write} of one place are out"));
             }

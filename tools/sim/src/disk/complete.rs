@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::base::Lie;
 use crate::disk::segment::Segment;
 use crate::disk::{Disk, Files, Journal, Operation};
-use hutong_core::journal::page::Page;
+use hutong_core::journal::buffer::Buffer;
 use hutong_core::replica::vote::{VOTE_COPY_BYTES, VOTE_FILE_BYTES};
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output::*;
@@ -16,7 +16,7 @@ use hutong_protocol::model::ids::{RaftGroupId, SegmentId, WriteFor};
 use hutong_protocol::model::position::Position;
 
 /// How many removed segments of each group are kept for reuse, as in the runtime.
-const SPARES_MAX: usize = 2;
+const RECYCLED_SEGMENTS_MAX: usize = 2;
 
 impl Disk {
     /// Completes an operation. `None` if that isn't reported.
@@ -48,14 +48,14 @@ impl Disk {
         match *operation {
             WriteJournal { write, .. }
                 if self.lie == Lie::SkipsRepair && write.purpose == WriteFor::Repair => {}
-            WriteJournal { group, segment, at, ref page, .. } => {
-                let journal = Journal { group, segment, at, page: page.clone() };
+            WriteJournal { group, segment, at, ref buffer, .. } => {
+                let journal = Journal { group, segment, at, buffer: buffer.clone() };
                 let before = self.apply_journal(&journal);
                 self.last_reported = Some((journal, before));
             }
-            WriteVote { group, at, ref page } => {
-                self.apply_vote(group, at, page.bytes());
-                self.vote_copies.insert(group, page.bytes()[..VOTE_COPY_BYTES].to_vec());
+            WriteVote { group, at, ref buffer } => {
+                self.apply_vote(group, at, buffer.bytes());
+                self.vote_copies.insert(group, buffer.bytes()[..VOTE_COPY_BYTES].to_vec());
             }
             WriteCheckpoint { group, ref bytes, .. } if self.lie != Lie::KeepsOldCheckpoint => {
                 self.files(group).checkpoint = Some(bytes.to_vec());
@@ -94,7 +94,7 @@ impl Disk {
                     file.bad.check(at, bytes).map(|()| file).map_err(IoFailure::BadSector)
                 });
                 let result = file.map(|file| {
-                    Page::build(bytes, |into| {
+                    Buffer::build(bytes, |into| {
                         file.read(at, into);
                         if self.lie == Lie::ReadsWrong && into.len() > 200 {
                             into[150] ^= 4;
@@ -147,10 +147,10 @@ impl Disk {
             return before;
         }
         if matches!(lie, Lie::DropsWritten | Lie::TearsWritten) {
-            before.resize(journal.page.bytes().len(), 0);
+            before.resize(journal.buffer.bytes().len(), 0);
             file.read(journal.at, &mut before);
         }
-        file.write(journal.at, &journal.page);
+        file.write(journal.at, &journal.buffer);
         before
     }
 
@@ -178,10 +178,12 @@ impl Disk {
         }
         // A reused segment keeps its old contents, as in the runtime. One with the same number or a
         // higher one isn't used, because its old entries would be at their right places.
-        let usable = files.spares.iter().position(|(number, _)| is_whole && *number < segment.0);
-        let spare = usable.and_then(|at| files.spares.remove(at)).map(|(_, file)| file);
-        let mut file = spare.unwrap_or_else(|| Segment::new(blocks));
-        file.write(0, &Page::copy_of(header));
+        let usable =
+            files.recycled_segments.iter().position(|(number, _)| is_whole && *number < segment.0);
+        let recycled =
+            usable.and_then(|at| files.recycled_segments.remove(at)).map(|(_, file)| file);
+        let mut file = recycled.unwrap_or_else(|| Segment::new(blocks));
+        file.write(0, &Buffer::copy_of(header));
         file.replaced.clear();
         file.space = part.end;
         files.segments.insert(segment.0, file);
@@ -190,7 +192,7 @@ impl Disk {
     fn apply_shrink(&mut self, group: RaftGroupId, segment: SegmentId, bytes: u64) {
         let segment_bytes = self.segment_bytes;
         let files = self.files(group);
-        files.spares.clear();
+        files.recycled_segments.clear();
         if bytes == 0 {
             files.segments.remove(&segment.0);
         } else if let Some(file) = files.segments.get_mut(&segment.0) {
@@ -202,8 +204,8 @@ impl Disk {
     fn apply_remove(&mut self, group: RaftGroupId, segment: SegmentId) {
         let files = self.files(group);
         let Some(file) = files.segments.remove(&segment.0) else { return };
-        if files.spares.len() < SPARES_MAX && !files.is_erasing {
-            files.spares.push_back((segment.0, file));
+        if files.recycled_segments.len() < RECYCLED_SEGMENTS_MAX && !files.is_erasing {
+            files.recycled_segments.push_back((segment.0, file));
         }
         // Spares count as room, too.
         self.dense.reserve += self.segment_bytes;

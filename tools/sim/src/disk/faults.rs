@@ -4,8 +4,8 @@ use crate::base::{Lie, Random};
 use crate::disk::begin::is_for_helper;
 use crate::disk::dense::DenseFiles;
 use crate::disk::{Disk, Journal, Operation};
+use hutong_core::journal::buffer::Buffer;
 use hutong_core::journal::format::ENTRY_HEADER_BYTES;
-use hutong_core::journal::page::Page;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output::*;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
@@ -34,10 +34,10 @@ impl Disk {
         let operation = self.take(number)?;
         let report = self.report(&operation, Err(IoFailure::Failed("input/output error".into())));
         match operation {
-            WriteJournal { group, segment, at, page, .. } => {
-                self.tear(&Journal { group, segment, at, page }, random);
+            WriteJournal { group, segment, at, buffer, .. } => {
+                self.tear(&Journal { group, segment, at, buffer }, random);
             }
-            WriteVote { group, at, page } => self.tear_vote(group, at, &page, random),
+            WriteVote { group, at, buffer } => self.tear_vote(group, at, &buffer, random),
             _ if report.is_none() => self.carry_out(&operation),
             _ => {}
         }
@@ -57,15 +57,15 @@ impl Disk {
                 _ => random.chance(50),
             };
             match operation {
-                WriteJournal { group, segment, at, page, .. } => {
-                    let journal = Journal { group, segment, at, page };
+                WriteJournal { group, segment, at, buffer, .. } => {
+                    let journal = Journal { group, segment, at, buffer };
                     if done {
                         self.apply_journal(&journal);
                     } else if random.chance(60) {
                         self.tear(&journal, random);
                     }
                 }
-                WriteVote { group, at, page } => self.tear_vote(group, at, &page, random),
+                WriteVote { group, at, buffer } => self.tear_vote(group, at, &buffer, random),
                 WriteCheckpoint { group, bytes, .. } if done => {
                     self.files(group).checkpoint = Some(bytes.to_vec());
                 }
@@ -85,7 +85,7 @@ impl Disk {
     }
 
     fn tear(&mut self, journal: &Journal, random: &mut Random) {
-        let new = journal.page.bytes();
+        let new = journal.buffer.bytes();
         let file = self.files(journal.group).segments.get_mut(&journal.segment.0);
         let Some(file) = file else { return };
         let mut torn = vec![0; new.len()];
@@ -106,14 +106,14 @@ impl Disk {
                 old.copy_from_slice(new);
             }
         }
-        file.write(journal.at, &Page::copy_of(&torn));
+        file.write(journal.at, &Buffer::copy_of(&torn));
     }
 
-    fn tear_vote(&mut self, group: RaftGroupId, at: u64, page: &Page, random: &mut Random) {
+    fn tear_vote(&mut self, group: RaftGroupId, at: u64, buffer: &Buffer, random: &mut Random) {
         let bytes = match random.below(3) {
             0 => return,
-            1 => page.bytes(),
-            _ => &page.bytes()[..SECTOR_BYTES * random.between(0, 7) as usize],
+            1 => buffer.bytes(),
+            _ => &buffer.bytes()[..SECTOR_BYTES * random.between(0, 7) as usize],
         };
         let bytes = bytes.to_vec();
         self.apply_vote(group, at, &bytes);
@@ -127,7 +127,7 @@ impl Disk {
                 else {
                     return;
                 };
-                file.write(journal.at, &Page::copy_of(&before));
+                file.write(journal.at, &Buffer::copy_of(&before));
                 if self.lie == Lie::TearsWritten {
                     self.tear(&journal, random);
                 }
@@ -172,7 +172,7 @@ impl Disk {
         let mut found = vec![0; ENTRY_ALIGN_BYTES];
         file.read(block, &mut found);
         found[(at + byte - block) as usize] ^= 1 << bit;
-        file.write(block, &Page::copy_of(&found));
+        file.write(block, &Buffer::copy_of(&found));
         true
     }
 

@@ -3,7 +3,7 @@
 
 use crate::disk::segment::Segment;
 use crate::disk::{Disk, Journal};
-use hutong_core::journal::page::Page;
+use hutong_core::journal::buffer::Buffer;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
@@ -25,7 +25,7 @@ impl Disk {
         let Some((file, at)) = self.locate(group, position) else { return false };
         let mut before = vec![0; bytes.len()];
         file.read(at, &mut before);
-        file.write(at, &Page::copy_of(bytes));
+        file.write(at, &Buffer::copy_of(bytes));
         file.replaced.remove(&at);
         before != bytes
     }
@@ -43,7 +43,7 @@ impl Disk {
     /// Remembers the entries that a write is about to replace.
     pub(super) fn remember_replaced(&mut self, journal: &Journal) {
         let start = journal.segment.0 * self.segment_bytes + journal.at;
-        let new = journal.page.bytes();
+        let new = journal.buffer.bytes();
         for skipped in (0..new.len()).step_by(ENTRY_ALIGN_BYTES) {
             let position = Position(start + skipped as u64);
             if let Some((file, at)) = self.locate(journal.group, position)

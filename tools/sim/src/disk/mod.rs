@@ -23,12 +23,12 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::base::Lie;
 use crate::disk::dense::DenseFiles;
 use crate::disk::segment::Segment;
-use hutong_core::journal::page::Page;
+use hutong_core::journal::buffer::Buffer;
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::boundary::ages::AgeNotes;
 use hutong_core::shard::log::checkpoint;
-use hutong_core::shard::log::marker::is_marker;
+use hutong_core::shard::log::in_progress::is_in_progress_file;
 use hutong_core::shard::output::Output;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
@@ -72,7 +72,7 @@ pub struct Disk {
 struct Files {
     segments: BTreeMap<u64, Segment>,
     /// Removed segments with their former numbers.
-    spares: VecDeque<(u64, Segment)>,
+    recycled_segments: VecDeque<(u64, Segment)>,
     /// Whether removed segment files are deleted at once, instead of being kept as spares for
     /// reuse.
     is_erasing: bool,
@@ -90,7 +90,7 @@ struct Journal {
     group: RaftGroupId,
     segment: SegmentId,
     at: u64,
-    page: Page,
+    buffer: Buffer,
 }
 
 impl Disk {
@@ -108,14 +108,14 @@ impl Disk {
     pub fn set_erasing(&mut self, group: RaftGroupId, is_on: bool) {
         let files = self.files(group);
         files.is_erasing = is_on;
-        files.spares.retain(|_| !is_on);
+        files.recycled_segments.retain(|_| !is_on);
     }
 
     /// The name and the bytes of each of a group's files that can have records.
     pub fn contents(&self, group: RaftGroupId) -> impl Iterator<Item = (String, Vec<u8>)> {
         let files = &self.groups[&group.0];
-        let spares = files.spares.iter().map(|(number, file)| (number, file));
-        let segments = files.segments.iter().chain(spares).map(|(number, file)| {
+        let recycled_segments = files.recycled_segments.iter().map(|(number, file)| (number, file));
+        let segments = files.segments.iter().chain(recycled_segments).map(|(number, file)| {
             let mut bytes = vec![0; file.bytes()];
             file.read(0, &mut bytes);
             (format!("segment {number}"), bytes)
@@ -175,7 +175,7 @@ impl Disk {
     /// Writes an entry at once and for good, because the node's process doesn't run yet.
     pub fn repair(&mut self, group: RaftGroupId, segment: SegmentId, at: u64, bytes: &[u8]) {
         if let Some(file) = self.files(group).segments.get_mut(&segment.0) {
-            file.write(at, &Page::copy_of(bytes));
+            file.write(at, &Buffer::copy_of(bytes));
             file.space = file.space.max(at + bytes.len() as u64);
         }
     }
@@ -200,9 +200,9 @@ impl Disk {
     }
 
     /// Whether a group's journal was discarded, and the snapshot for it isn't complete yet.
-    pub fn is_given_up(&self, group: RaftGroupId) -> bool {
+    pub fn is_discarded(&self, group: RaftGroupId) -> bool {
         let checkpoint = self.groups.get(&group.0).and_then(|files| files.checkpoint.as_ref());
-        checkpoint.is_some_and(|bytes| is_marker(bytes))
+        checkpoint.is_some_and(|bytes| is_in_progress_file(bytes))
     }
 
     /// The files of a group that a start finds.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use hutong_core::journal::buffer::Buffer;
 use hutong_core::journal::format::{Entry, EntryHead};
-use hutong_core::journal::page::Page;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::position::Position;
 
@@ -43,7 +43,7 @@ impl BadSectors {
 /// A segment file. Blocks that were never written are zeros.
 #[derive(Clone, Debug)]
 pub struct Segment {
-    blocks: Vec<Option<(Page, u32)>>,
+    blocks: Vec<Option<(Buffer, u32)>>,
     /// How many of its first bytes have space on disk.
     pub space: u64,
     pub bad: BadSectors,
@@ -72,7 +72,7 @@ impl Segment {
     /// Makes the sector with this byte unreadable.
     pub fn ruin(&mut self, byte: u64) {
         let block = self.bad.add(byte) as usize / ENTRY_ALIGN_BYTES;
-        self.blocks[block] = Some((Page::copy_of(&RUINED), 0));
+        self.blocks[block] = Some((Buffer::copy_of(&RUINED), 0));
     }
 
     /// Its size.
@@ -81,11 +81,11 @@ impl Segment {
     }
 
     /// Writes a page at byte `at`, which must be aligned.
-    pub fn write(&mut self, at: u64, page: &Page) {
-        self.bad.repair(&(at..at + page.bytes().len() as u64));
+    pub fn write(&mut self, at: u64, buffer: &Buffer) {
+        self.bad.repair(&(at..at + buffer.bytes().len() as u64));
         let first = at as usize / ENTRY_ALIGN_BYTES;
-        for number in 0..page.bytes().len() / ENTRY_ALIGN_BYTES {
-            self.blocks[first + number] = Some((page.clone(), number as u32));
+        for number in 0..buffer.bytes().len() / ENTRY_ALIGN_BYTES {
+            self.blocks[first + number] = Some((buffer.clone(), number as u32));
         }
     }
 
@@ -94,9 +94,9 @@ impl Segment {
         let first = at as usize / ENTRY_ALIGN_BYTES;
         for (number, into) in into.chunks_mut(ENTRY_ALIGN_BYTES).enumerate() {
             match self.blocks.get(first + number) {
-                Some(Some((page, block))) => {
+                Some(Some((buffer, block))) => {
                     let from = *block as usize * ENTRY_ALIGN_BYTES;
-                    into.copy_from_slice(&page.bytes()[from..from + into.len()]);
+                    into.copy_from_slice(&buffer.bytes()[from..from + into.len()]);
                 }
                 _ => into.fill(0),
             }

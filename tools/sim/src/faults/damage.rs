@@ -88,8 +88,8 @@ impl World {
             // A node with a damaged journal may be unable to start, and then it gives nothing.
             host.rotten.is_empty()
                 && !host.disk.dense.damaged.contains(&group)
-                && !(host.disk.is_given_up(group) && host.disk.has_group(group))
-                && host.held(group).is_none_or(|group| !group.is_filling())
+                && !(host.disk.is_discarded(group) && host.disk.has_group(group))
+                && host.held(group).is_none_or(|group| !group.is_installing())
         };
         let mut others = self.hosts.iter().enumerate().filter(|(other, _)| *other != node);
         !self.is_cluster()

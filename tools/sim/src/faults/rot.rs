@@ -57,7 +57,7 @@ impl World {
         // Small entries are mostly padding, where damage has no effect. So the bit is usually in
         // the used part.
         let found = host.disk.entry(group, position);
-        let used = found.map(|bytes| Entry::of_page(&bytes, position).used_bytes() as u32);
+        let used = found.map(|bytes| Entry::of_buffer(&bytes, position).used_bytes() as u32);
         let bytes = used.filter(|_| self.random.chance(95)).unwrap_or(bytes);
         if host.disk.rot(group, position, bytes, &mut self.random) {
             self.note_rotten(node, group, position);
@@ -124,8 +124,8 @@ fn is_read_at_start(host: &Host, group: RaftGroupId, position: Position) -> bool
 /// Whether a start would find damaged entries, or a group without a journal.
 fn needs_others(host: &Host) -> bool {
     let mut rotten = host.rotten.iter();
-    host.replicas().any(|group| group.is_filling())
-        || host.disk.groups_here().any(|group| host.disk.is_given_up(group))
+    host.replicas().any(|group| group.is_installing())
+        || host.disk.groups_here().any(|group| host.disk.is_discarded(group))
         || rotten.any(|(group, position)| is_read_at_start(host, *group, *position))
 }
 

@@ -8,7 +8,7 @@ use crate::machine::replicas;
 use crate::world::World;
 use hutong_core::moves;
 use hutong_core::replica::Members;
-use hutong_core::shard::boundary::news::MembersTold;
+use hutong_core::shard::boundary::gossip::MembersTold;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::transactions::Envelope;

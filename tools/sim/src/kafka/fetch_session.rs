@@ -79,7 +79,7 @@ impl FetchSession {
         if !code.is_none() || id == NO_SESSION || self.is_incremental() && id != self.id {
             return Err(format!("sessions: {} and id {id} in answer to {self:?}", code.name()));
         }
-        let mut news: Vec<_> = (response.responses.iter())
+        let mut changes: Vec<_> = (response.responses.iter())
             .flat_map(|topic| topic.partitions.iter().map(move |part| (topic, part)))
             .map(|(topic, part)| {
                 ((topic.topic.clone(), topic.topic_id, part.partition_index), part)
@@ -89,8 +89,10 @@ impl FetchSession {
         let mut next = FetchSession { id, epoch, answered_on: self.asked_on, ..self.clone() };
         let mut all = Vec::new();
         for known in &mut next.partitions {
-            let new =
-                news.iter().position(|(name, _)| *name == known.name).map(|at| news.remove(at).1);
+            let new = changes
+                .iter()
+                .position(|(name, _)| *name == known.name)
+                .map(|at| changes.remove(at).1);
             let Some(part) = new.cloned().or(known.told.take()) else {
                 return Err(format!("sessions: nothing is told of {:?}", known.name));
             };
@@ -98,7 +100,7 @@ impl FetchSession {
             known.told = ErrorCode(part.error_code).is_none().then_some(offsets);
             all.push(part);
         }
-        if let Some((name, _)) = news.first() {
+        if let Some((name, _)) = changes.first() {
             return Err(format!("sessions: {name:?} is told twice, or isn't in {self:?}"));
         }
         let topic = FetchableTopicResponse::default().with_partitions(all);

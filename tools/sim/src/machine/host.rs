@@ -227,7 +227,7 @@ impl Host {
 
     /// The part of a group's journal that the node has on disk and knows to be committed.
     pub fn reach(&self, group: RaftGroupId) -> Option<Range<Position>> {
-        let log = &self.held(group).filter(|group| !group.is_filling())?.log;
+        let log = &self.held(group).filter(|group| !group.is_installing())?.log;
         Some(log.journal.start()..log.applied().end.min(log.journal.flush_position()))
     }
 }

@@ -24,7 +24,7 @@ const SMALL_SHARE_BYTES: u64 = 4 << 20;
 
 /// The bounds of a third of all starts.
 const TINY_QUEUES: QueueBounds =
-    QueueBounds { unfinished: 60, stretches: 4, stretch_bytes: 500, places: 100 };
+    QueueBounds { unfinished: 60, delayed_ranges: 4, delayed_range_bytes: 500, places: 100 };
 
 /// Every third node has memory for only so many journals, so that it limits the cluster's growth.
 const JOURNALS_IN_MEMORY: u16 = 6;
@@ -139,7 +139,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         },
         journal_bytes: plan.settling.journal_bytes(node),
         compaction_keys: plan.settling.compaction_keys,
-        step_items: plan.step_items,
+        slice_items: plan.slice_items,
         bucket: Default::default(),
         scrub_bytes_per_second: plan.scrub_bytes_per_second,
         // Each start measures its disk. A small one has segments in parts, and closes them early.
@@ -166,7 +166,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
 }
 
 impl Node {
-    /// Starts `shards` shards with the data on the disk. The groups in `given_up` start without
+    /// Starts `shards` shards with the data on the disk. The groups in `discarded` start without
     /// their journals.
     ///
     /// # Errors
@@ -176,7 +176,7 @@ impl Node {
         node: usize,
         shards: u16,
         disk: &mut Disk,
-        given_up: &BTreeSet<RaftGroupId>,
+        discarded: &BTreeSet<RaftGroupId>,
         Life { now, seed, release, formed_level }: Life,
     ) -> Result<Node, String> {
         let mut running = Vec::new();
@@ -185,7 +185,7 @@ impl Node {
                 .groups_here()
                 .filter(|group| shard_of_group(*group, shards) == shard)
                 .map(|group| {
-                    let wants_snapshot = given_up.contains(&group);
+                    let wants_snapshot = discarded.contains(&group);
                     GroupFiles { wants_snapshot, ..disk.group_files(group) }
                 })
                 .collect();
@@ -240,7 +240,7 @@ pub fn newest_release() -> Release {
 pub fn joined(parts: &[ResponseSlice]) -> Vec<u8> {
     let parts = parts.iter().map(|part| match part {
         ResponseSlice::Bytes(bytes) => &bytes[..],
-        ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],
+        ResponseSlice::Buffer { buffer, start, end } => &buffer.bytes()[*start..*end],
     });
     parts.collect::<Vec<_>>().concat()
 }

@@ -1,11 +1,11 @@
 //! The run of a seed. It handles events in the order of their times until everything was checked.
 //!
 //! `turns` runs the shards, and `processes` ends and starts their nodes. `phases` leads to the
-//! audits once the faults stop. `restore` backs up a run with transactions, and `cut` checks
-//! backups of the whole cluster. `outages` keeps links down and clocks wrong, and `removals` keeps
-//! nodes leaving.
+//! audits once the faults stop. `restore` backs up a run with transactions, and `backup_point`
+//! checks backups of the whole cluster. `outages` keeps links down and clocks wrong, and `removals`
+//! keeps nodes leaving.
 
-mod cut;
+mod backup_point;
 mod outages;
 mod phases;
 mod processes;
@@ -134,7 +134,7 @@ impl Run {
         while self.world.phase != Phase::Done {
             self.step()?;
             if self.world.now >= cut_at && self.world.is_loaded() {
-                self.cut(&mut random)?;
+                self.backup_point(&mut random)?;
                 cut_at = self.world.now + random.around(pause);
             }
         }
@@ -185,7 +185,7 @@ impl Run {
             Event::Fault(_) => {}
             Event::Disk { place, operation } => world.disk_done(place, operation),
             Event::Dial { link, since } => self.network.dialed(world, link, since),
-            Event::Parcel { link, to } => self.network.parcel(world, link, to),
+            Event::Packet { link, to } => self.network.packet(world, link, to),
             Event::Request { connection } => world.deliver_request(connection),
             Event::Response { connection } => self.clients.deliver_response(world, connection),
             Event::Client { client } => self.step_client(client)?,

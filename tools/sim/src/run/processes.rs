@@ -144,7 +144,7 @@ impl Run {
         // ended before the files were deleted, the group is back.
         let repaired = world.repair_at_start(node, &others)?;
         world.hosts[node].awaits_others = repaired.is_none();
-        let Some(given_up) = repaired else {
+        let Some(discarded) = repaired else {
             world.give_at_start(node, &others)?;
             world.events.push(world.now + SECOND, Event::Start { node });
             return Ok(());
@@ -156,7 +156,7 @@ impl Run {
         host.failed_at = None;
         host.starting_since = Some(world.now);
         let (shards, disk) = (host.shards, &mut host.disk);
-        let started = Node::start(&world.plan, node, shards, disk, &given_up, life);
+        let started = Node::start(&world.plan, node, shards, disk, &discarded, life);
         let process = match started {
             Err(why) if !cluster && !host.rotten.is_empty() => {
                 // A single node can't get damaged entries from others, so refusing to start is

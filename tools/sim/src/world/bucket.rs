@@ -15,7 +15,7 @@ use crate::world::lost_bucket::LostBucket;
 use crate::world::shelf::Shelf;
 use crate::world::succession::MadeBackup;
 use hutong_core::packs::Name;
-use hutong_core::packs::claims::{Holdings, Objects};
+use hutong_core::packs::claims::{LiveObjects, Objects};
 use hutong_core::packs::record::{decode_index, encode_index};
 use hutong_core::shard::boundary::bucket::{
     BucketEvent, BucketRequest, BucketState, ObjectFailure,
@@ -269,7 +269,7 @@ impl World {
             told.values().flat_map(|packs| packs.spans.iter().map(|span| (packs.group, *span)));
         let next = told.values().map(|packs| (packs.group, packs.next)).collect();
         let next = (self.lie != Lie::CollectsUploads).then_some(next);
-        let own = Holdings { spans: spans.collect(), next, ..Holdings::default() };
+        let own = LiveObjects { spans: spans.collect(), next, ..LiveObjects::default() };
         let is_loaded = self.is_loaded();
         let grace = self.tiers().grace;
         let objects = self.listed_packs();
@@ -284,7 +284,13 @@ impl World {
         }
         let held = packs.of_twins.iter().filter(|_| self.lie != Lie::IgnoresTwin);
         let spans = held.map(|name| (name.group, name.span())).collect();
-        shelf.round(!owner, Holdings { spans, ..Holdings::default() }, &objects, self.now, 0)?;
+        shelf.round(
+            !owner,
+            LiveObjects { spans, ..LiveObjects::default() },
+            &objects,
+            self.now,
+            0,
+        )?;
         shelf.round(owner, own, &objects, self.now, grace)?;
         let doomed = &mut shelf.doomed;
         let garbage = doomed.extract_if(.., |_| !is_loaded || self.random.chance(50));

@@ -37,9 +37,9 @@ impl World {
                 }
             }
             (Lie::PullsTooLittle, Task::Store(task)) => {
-                for parcel in &mut task.parcels {
-                    let last = record_batch::batches(&parcel.batches).last();
-                    parcel.batches.truncate(last.map_or(0, |(range, _)| range.start));
+                for batch_range in &mut task.batch_ranges {
+                    let last = record_batch::batches(&batch_range.batches).last();
+                    batch_range.batches.truncate(last.map_or(0, |(range, _)| range.start));
                 }
             }
             (Lie::DropsLastRecord, Task::Rewrite(task)) => {

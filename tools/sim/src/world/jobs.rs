@@ -6,8 +6,8 @@ use crate::disk::segment::BAD_SECTOR;
 use crate::machine::Work;
 use crate::world::World;
 use hutong_core::dense::jobs::{Done, Task};
-use hutong_core::dense::{Job, Lane, Report};
-use hutong_core::journal::page::Page;
+use hutong_core::dense::{Job, JobSlot, Report};
+use hutong_core::journal::buffer::Buffer;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
@@ -22,13 +22,13 @@ impl World {
     pub fn run_job(&mut self, place: ShardAddress, mut job: Box<Job>) -> Result<(), String> {
         let host = &self.hosts[place.node];
         let group = job.group;
-        let lane = job.lane();
-        self.trace.event(self.now, &[70, u64::from(group.0), lane as u64], || {
+        let job_slot = job.job_slot();
+        self.trace.event(self.now, &[70, u64::from(group.0), job_slot as u64], || {
             format!("  node {} group {group} job {:.900}", place.node, format!("{:?}", job.task))
         });
-        let is_alike = |work: &Work| matches!(work, Work::Job(job) if job.lane() == lane);
+        let is_alike = |work: &Work| matches!(work, Work::Job(job) if job.job_slot() == job_slot);
         if host.work.values().any(|work| work.is_job_of(group) && is_alike(work)) {
-            return Err(format!("group {group} has two jobs in the lane {lane:?}"));
+            return Err(format!("group {group} has two jobs in the lane {job_slot:?}"));
         }
         if self.checks.consensus.level() < FeatureLevel::FLOOR {
             return Err(format!("group {group} has a job before the level has risen"));
@@ -52,10 +52,10 @@ impl World {
     }
 
     /// A shard makes a job urgent.
-    pub fn hurry_job(&mut self, node: usize, group: RaftGroupId, lane: Lane) {
+    pub fn hurry_job(&mut self, node: usize, group: RaftGroupId, job_slot: JobSlot) {
         for work in self.hosts[node].work.values_mut() {
             if let Work::Job(job) = work {
-                job.is_urgent |= job.group == group && job.lane() == lane;
+                job.is_urgent |= job.group == group && job.job_slot() == job_slot;
             }
         }
     }
@@ -107,17 +107,19 @@ impl World {
                 let calls = if fails { self.random.below(6) } else { u64::MAX };
                 match self.step_job(node, &mut job, calls)?.map(Box::new) {
                     Some(last) if last.is_last() => self.begin_work(place, Work::Report(last)),
-                    piece => {
+                    output_file => {
                         self.begin_work(place, Work::Job(job));
-                        self.report.dense.pieces += u64::from(piece.is_some());
-                        piece.into_iter().for_each(|piece| self.report_job(place, piece));
+                        self.report.dense.output_files += u64::from(output_file.is_some());
+                        output_file
+                            .into_iter()
+                            .for_each(|output_file| self.report_job(place, output_file));
                     }
                 }
             }
             Work::Report(report) => self.report_job(place, report),
             Work::Read { name, read, at, bytes } => {
                 let mut result = Ok(());
-                let page = Page::build(bytes, |to| result = host.disk.dense.read(name, at, to));
+                let buffer = Buffer::build(bytes, |to| result = host.disk.dense.read(name, at, to));
                 if fails {
                     result = Err("input/output error".into());
                 }
@@ -132,7 +134,7 @@ impl World {
                 self.report.dense.kept_reads +=
                     u64::from(self.hosts[node].disk.dense.is_kept(name));
                 self.read_ends(place);
-                let result = result.map(|()| page).map_err(IoFailure::Failed);
+                let result = result.map(|()| buffer).map_err(IoFailure::Failed);
                 self.input(place, Input::DenseRead { read, result });
             }
         }

@@ -59,7 +59,7 @@ impl World {
                 lost.warned.insert(node);
             }
             let was_hurt = self.checks.compaction.repaired.contains(&(node, log.id));
-            if !lost.warned.contains(&node) || was_hurt || replica.is_filling() {
+            if !lost.warned.contains(&node) || was_hurt || replica.is_installing() {
                 continue;
             }
             for &(_, key, offset) in orphans.iter().filter(|(group, ..)| *group == log.id) {

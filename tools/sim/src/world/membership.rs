@@ -13,7 +13,7 @@ use crate::world::World;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::{GroupState, NodeState, OVERTAKEN, STILL_NEEDED};
 use hutong_core::metadata::{Catalog, Layout};
-use hutong_core::shard::peers::visit::{self, Change};
+use hutong_core::shard::peers::admin_call::{self, Change};
 use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -27,10 +27,10 @@ const FORGOTTEN: u64 = 10 * SECOND;
 /// Parts of refusals that depend on the current situation and not on the layout.
 const PASSING: [&str; 13] = [
     STILL_NEEDED,
-    visit::LEFT,
+    admin_call::LEFT,
     "can't be reached, so it can't stay",
     "which has a pinned partition",
-    visit::NO_MAJORITY,
+    admin_call::NO_MAJORITY,
     "can't be reached, so it can't lead",
     "can't be reached, and a balance needs all nodes",
     "doesn't know its cluster yet",
@@ -343,7 +343,7 @@ impl World {
     pub fn may_lose_a_disk(&self) -> bool {
         let mut nodes = self.layout().nodes.keys().map(|node| &self.hosts[node.0 as usize]);
         let is_whole = |host: &Host| {
-            host.is_ready() && host.is_up() && !host.replicas().any(RaftGroup::is_filling)
+            host.is_ready() && host.is_up() && !host.replicas().any(RaftGroup::is_installing)
         };
         let mut asked = self.connections.values().flat_map(|connection| &connection.awaiting);
         nodes.all(is_whole)
@@ -381,7 +381,7 @@ impl World {
         change: &Change,
         frame: &Bytes,
     ) -> Result<Reply, String> {
-        let answer = visit::answer(frame.get(4..).unwrap_or_default());
+        let answer = admin_call::answer(frame.get(4..).unwrap_or_default());
         let answer = answer.map_err(|_| format!("responses: nonsense in answer to {change:?}"))?;
         self.trace.event(self.now, &[22], || format!("  {change:?}: {answer:?}"));
         match answer {

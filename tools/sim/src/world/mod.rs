@@ -266,7 +266,7 @@ fn new_plan(options: &Options, random: &mut Random) -> Plan {
         plan.in_racks(random);
     }
     if options.small_steps {
-        plan.step_items = random.pick(&[1, 1, 3]);
+        plan.slice_items = random.pick(&[1, 1, 3]);
     }
     plan.may_keep(options.seed);
     if options.bucket {

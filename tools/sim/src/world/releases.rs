@@ -9,7 +9,7 @@ use crate::base::{Plan, Random, SECOND, ShardAddress};
 use crate::kafka::Reply;
 use crate::machine::newest_release;
 use crate::world::World;
-use hutong_core::shard::peers::visit::{self, Visit};
+use hutong_core::shard::peers::admin_call::{self, AdminCall};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Release};
 
 /// How long a requested rise may still be in progress.
@@ -74,13 +74,13 @@ impl World {
     }
 
     /// The operator's request to raise the level, if it is time for it.
-    pub fn next_rise(&mut self) -> Option<(ShardAddress, Visit)> {
+    pub fn next_rise(&mut self) -> Option<(ShardAddress, AdminCall)> {
         let releases = &mut self.releases;
         releases.raise_at.filter(|at| *at <= self.now)?;
         releases.raise_at = Some(self.now + releases.random.around(2 * SECOND));
         releases.stays_until = self.now + RISE_MAX;
         let node = releases.random.below(self.hosts.len() as u64) as usize;
-        Some((ShardAddress { node, shard: 0 }, Visit::Raise { to: FeatureLevel::NEWEST }))
+        Some((ShardAddress { node, shard: 0 }, AdminCall::Raise { to: FeatureLevel::NEWEST }))
     }
 
     /// Decodes the response to a request to raise the level.
@@ -88,7 +88,7 @@ impl World {
     /// # Errors
     /// If it is invalid, or if the level hasn't risen.
     pub fn raised(&mut self, frame: &Bytes) -> Result<Reply, String> {
-        let answer = visit::answer(frame.get(4..).unwrap_or_default());
+        let answer = admin_call::answer(frame.get(4..).unwrap_or_default());
         let answer = answer.map_err(|_| "responses: nonsense in answer to a rise".to_string())?;
         self.trace.event(self.now, &[23], || format!("  the level: {answer:?}"));
         if answer.is_err() {

@@ -9,8 +9,8 @@ use crate::base::{MS, ShardAddress};
 use crate::checkers::consensus::is_clear;
 use crate::machine::{Host, Running, config};
 use crate::world::World;
+use hutong_core::journal::buffer::Buffer;
 use hutong_core::journal::format::Entry;
-use hutong_core::journal::page::Page;
 use hutong_core::shard::peers::repair_wire::{JournalPlace, NotHeld};
 use hutong_core::shard::repair::at_start::{
     DamageAtStart, OtherNode, Repaired, RunningNode, Target, give_held, held,
@@ -32,9 +32,9 @@ impl World {
         node: usize,
         others: &[usize],
     ) -> Result<Option<BTreeSet<RaftGroupId>>, String> {
-        let mut given_up = BTreeSet::new();
+        let mut discarded = BTreeSet::new();
         if !self.is_cluster() {
-            return Ok(Some(given_up));
+            return Ok(Some(discarded));
         }
         for group in self.hosts[node].disk.groups_here().collect::<Vec<_>>() {
             let mut repaired = None;
@@ -46,19 +46,21 @@ impl World {
                 let Some(mut damage) = damage_at_start(&config, &files, disk) else { break };
                 let position = damage.position();
                 match self.repair_some(node, others, &mut damage)? {
-                    Repaired::Entries(_) | Repaired::CutOff
+                    Repaired::Entries(_) | Repaired::Truncated
                         if repaired.replace(position) != Some(position) => {}
-                    Repaired::Entries(_) | Repaired::CutOff | Repaired::Nothing => return Ok(None),
+                    Repaired::Entries(_) | Repaired::Truncated | Repaired::Nothing => {
+                        return Ok(None);
+                    }
                     Repaired::Trimmed => {
                         self.give_at_start(node, others)?;
-                        self.report.counts.given_up += 1;
-                        given_up.insert(group);
+                        self.report.counts.discarded += 1;
+                        discarded.insert(group);
                         break;
                     }
                 }
             }
         }
-        Ok(Some(given_up))
+        Ok(Some(discarded))
     }
 
     /// A node that can't start yet gives the running nodes the entries that they lack, as in the
@@ -115,7 +117,7 @@ impl World {
             if repaired != Repaired::Nothing {
                 outcome = repaired;
             }
-            if matches!(repaired, Repaired::Entries(_) | Repaired::CutOff) {
+            if matches!(repaired, Repaired::Entries(_) | Repaired::Truncated) {
                 break;
             }
         }
@@ -131,9 +133,9 @@ impl World {
             let (segment, at) = (position.0 / segment_bytes, position.0 % segment_bytes);
             host.disk.repair(group, SegmentId(segment), at, bytes);
             host.rotten.retain(|place| *place != (group, *position));
-            let page = Page::copy_of(bytes);
-            self.checks.consensus.repaired_at_start(node, group, *position, &page)?;
-            self.report.counts.repaired += u64::from(!is_clear(&page));
+            let buffer = Buffer::copy_of(bytes);
+            self.checks.consensus.repaired_at_start(node, group, *position, &buffer)?;
+            self.report.counts.repaired += u64::from(!is_clear(&buffer));
         }
         if outcome == Repaired::Nothing && damage.has_got_further() {
             return self.repair_some(node, others, damage);
@@ -173,7 +175,11 @@ impl OtherNode for Giver<'_> {
             if gives_snapshot(group, &place) {
                 return Ok(Err(NotHeld::Trimmed));
             }
-            end = if group.is_filling() { Position(0) } else { group.log.journal.flush_position() };
+            end = if group.is_installing() {
+                Position(0)
+            } else {
+                group.log.journal.flush_position()
+            };
         } else if self.host.node.is_some() || !self.host.disk.has_group(place.group) {
             return Ok(Err(NotHeld::Nothing));
         }
@@ -228,7 +234,7 @@ fn entry_led(host: &Host, place: JournalPlace, term: Term) -> Option<Vec<u8>> {
     let at = journal.entry_start(place.at);
     [at, journal.next_segment_start(at)].into_iter().filter(|at| *at >= start).find_map(|at| {
         let bytes = host.disk.entry(place.group, at)?;
-        let entry = Entry::of_page(&bytes, at);
+        let entry = Entry::of_buffer(&bytes, at);
         let follows = Some(entry.header.previous_crc) == place.previous_crc;
         let is_known = entry.end() <= end;
         (follows && is_known).then_some(bytes)

@@ -7,7 +7,7 @@ use std::fmt;
 use crate::base::MS;
 use hutong_core::packs::adoption::{Backups, KeptRecords};
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
-use hutong_core::packs::claims::{Claims, Halt, Holdings, Objects, Reading};
+use hutong_core::packs::claims::{Claims, Halt, LiveObjects, Objects, Reading};
 use hutong_core::packs::{Name, collector};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Chain;
@@ -24,7 +24,7 @@ pub struct BackupFiles {
 /// to delete.
 #[derive(Clone, Debug, Default)]
 pub struct Shelf {
-    pub claims: Vec<(ClaimName, Holdings)>,
+    pub claims: Vec<(ClaimName, LiveObjects)>,
     /// Garbage that a slow collector has found, and will delete at any later time.
     pub doomed: BTreeSet<Name>,
     /// The contents of each backup, by the backup's name.
@@ -39,7 +39,7 @@ impl Shelf {
     pub fn round(
         &mut self,
         owner: u64,
-        own: Holdings,
+        own: LiveObjects,
         objects: &Objects,
         now: u64,
         grace: u64,

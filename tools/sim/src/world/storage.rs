@@ -5,7 +5,7 @@ use crate::machine::{Replica, Work, replicas};
 use crate::world::World;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::input::Input;
-use hutong_core::shard::log::marker::is_marker;
+use hutong_core::shard::log::in_progress::is_in_progress_file;
 use hutong_core::shard::output::Output;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId, WriteFor, WriteId};
 use hutong_protocol::model::position::Position;
@@ -18,14 +18,16 @@ impl World {
     pub fn carry_to_disk(&mut self, place: ShardAddress, output: Output) -> Result<(), String> {
         let node = place.node;
         match output {
-            Output::WriteJournal { group, write, segment, at, ref page } => {
+            Output::WriteJournal { group, write, segment, at, ref buffer } => {
                 let told = || format!("  group {group} write {write} at {segment}:{at}");
                 self.trace.event(self.now, &[2, write.number, at], told);
                 let position = Position(segment.0 * self.plan.segment_bytes + at);
                 match write.purpose {
-                    WriteFor::Append => self.checks.consensus.wrote(node, group, position, page)?,
+                    WriteFor::Append => {
+                        self.checks.consensus.wrote(node, group, position, buffer)?
+                    }
                     WriteFor::Repair => {
-                        self.checks.consensus.repairs(node, group, position, page)?;
+                        self.checks.consensus.repairs(node, group, position, buffer)?;
                         self.hosts[node].repairing.insert((group, write), position);
                     }
                 }
@@ -38,7 +40,7 @@ impl World {
             }
             Output::RemoveSegment { group, segment } => self.removes(node, group, segment),
             Output::WriteCheckpoint { group, position, ref bytes } => {
-                self.saves(node, group, position, is_marker(bytes));
+                self.saves(node, group, position, is_in_progress_file(bytes));
             }
             Output::CreateGroup { group, .. } => {
                 let told = || format!("  group {group} comes to node {node}");
@@ -71,7 +73,7 @@ impl World {
     fn carry_to_dense(&mut self, place: ShardAddress, output: Output) -> Result<(), String> {
         match output {
             Output::RunJob(job) => self.run_job(place, job)?,
-            Output::HurryJob { group, lane } => self.hurry_job(place.node, group, lane),
+            Output::HurryJob { group, job_slot } => self.hurry_job(place.node, group, job_slot),
             Output::SetErasing { group, is_on } => {
                 self.hosts[place.node].disk.set_erasing(group, is_on)
             }
@@ -139,10 +141,11 @@ impl World {
 
     fn votes(&mut self, node: usize, group: RaftGroupId) {
         let host = &self.hosts[node];
-        if let Some(replica) = host.held(group).filter(|replica| replica.is_filling()) {
+        if let Some(replica) = host.held(group).filter(|replica| replica.is_installing()) {
             let old = VoteFile::decode(&host.disk.group_files(group).vote).unwrap_or_default();
             let is_new = replica.log.vote_file().vote.term > old.vote.term;
-            self.report.counts.filling_votes += u64::from(is_new && host.disk.is_given_up(group));
+            self.report.counts.votes_while_installing +=
+                u64::from(is_new && host.disk.is_discarded(group));
         }
     }
 

@@ -14,7 +14,7 @@ use crate::world::shelf::{BackupFiles, Shelf};
 use hutong_core::packs::adoption::{self, Objection};
 use hutong_core::packs::backups;
 use hutong_core::packs::claim_names::{ALIVE_MS, ClaimKind, ClaimName};
-use hutong_core::packs::claims::{Claims, Halt, Holdings, LastEntries};
+use hutong_core::packs::claims::{Claims, Halt, LastEntries, LiveObjects};
 use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex};
@@ -27,14 +27,14 @@ const HEIR: u64 = 1;
 pub struct MadeBackup {
     name: ClaimName,
     /// The claim of a cluster that was just restored from it.
-    restored: Holdings,
+    restored: LiveObjects,
     files: BackupFiles,
 }
 
 /// A cluster that replaces the dead one, and tries to adopt its objects in the bucket.
 #[derive(Default)]
 struct Heir {
-    claim: Holdings,
+    claim: LiveObjects,
     /// The contents of the new cluster's own backup. `last_entries` has the journal entries at
     /// which that backup ends.
     files: BackupFiles,
@@ -75,7 +75,7 @@ impl World {
         shelf.claims.extend(own.cloned());
         for MadeBackup { name, restored, files } in self.bucket.backups.iter().cloned() {
             shelf.files.insert(name.text.clone(), files);
-            shelf.claims.push((name, Holdings { next: None, ..restored }));
+            shelf.claims.push((name, LiveObjects { next: None, ..restored }));
         }
         shelf.claims.sort_by_key(|(name, _)| name.made_at_ms);
         if self.lie == Lie::DatesBackupsByClock {
@@ -86,7 +86,7 @@ impl World {
         if self.lie == Lie::DatesBackupsByClock {
             return Ok(());
         }
-        let claim = Holdings { next: Some(BTreeMap::new()), ..Holdings::default() };
+        let claim = LiveObjects { next: Some(BTreeMap::new()), ..LiveObjects::default() };
         self.adopt(shelf.clone(), &Heir { claim, ..Heir::default() }, None, &newest)?;
         for backup in self.bucket.backups.clone() {
             for heir in [Heir::of(&backup, &newest), Heir::of(&backup, &newest).emptied()] {
@@ -98,7 +98,7 @@ impl World {
 
     /// Records a backup and builds its claim. Returns `None` if it needs no objects in the bucket.
     fn note_backup(&mut self, groups: &BTreeMap<RaftGroupId, Checkpoint>) -> Option<MadeBackup> {
-        let (mut restored, mut files) = (Holdings::default(), BackupFiles::default());
+        let (mut restored, mut files) = (LiveObjects::default(), BackupFiles::default());
         let catalog = groups.get(&CATALOG_GROUP)?.catalog.as_ref()?;
         files
             .entries
@@ -166,7 +166,7 @@ impl World {
         if has_packs && adoption::packs_of_copy(&mut shelf, &objects, owner) == Ok(0) {
             return Err("packs: a copy may adopt itself, and delete its original's packs".into());
         }
-        shelf.claims.push((claim(ClaimKind::Adoption, self.now + 3 * MS), Holdings::default()));
+        shelf.claims.push((claim(ClaimKind::Adoption, self.now + 3 * MS), LiveObjects::default()));
         shelf.round(owner, newest.restored.clone(), &objects, self.now + 4 * MS, 0)?;
         check_packs_left(&shelf, &newest.restored)
     }
@@ -184,7 +184,7 @@ impl World {
         let later = self.now + 2 * ALIVE_MS as u64 * MS;
         let name = |kind| ClaimName::of(HEIR, (later / MS) as i64, kind, gone);
         let last_entries = heir.last_entries.clone();
-        let own_backup = Holdings { next: None, last_entries, ..heir.claim.clone() };
+        let own_backup = LiveObjects { next: None, last_entries, ..heir.claim.clone() };
         shelf.files.insert(name(ClaimKind::Backup).text, heir.files.clone());
         shelf.claims.push((name(ClaimKind::Backup), own_backup));
         shelf.round(HEIR, heir.claim.clone(), &objects, later, 0)?;
@@ -202,8 +202,8 @@ impl World {
             Some(_) => return Ok(()),
         }
         self.report.bucket.adoptions += 1;
-        shelf.claims.push((name(ClaimKind::Adoption), Holdings::default()));
-        shelf.claims.push((name(ClaimKind::Automatic), Holdings::default()));
+        shelf.claims.push((name(ClaimKind::Adoption), LiveObjects::default()));
+        shelf.claims.push((name(ClaimKind::Automatic), LiveObjects::default()));
         shelf.round(HEIR, heir.claim.clone(), &objects, later + MS, 0)?;
         let is_over = shelf.list().is_ok_and(|all| all.iter().all(|name| name.owner == HEIR));
         if !is_over || shelf.doomed.len() != found.objects {
@@ -224,7 +224,7 @@ fn check_records_had(from: Option<&MadeBackup>, newest: &MadeBackup) -> Result<(
     Ok(())
 }
 
-fn check_packs_left(shelf: &Shelf, needed: &Holdings) -> Result<(), String> {
+fn check_packs_left(shelf: &Shelf, needed: &LiveObjects) -> Result<(), String> {
     match needed.packs().find(|name| shelf.doomed.contains(name)) {
         Some(name) => Err(format!("packs: an adoption deletes the last copy of {name}")),
         None => Ok(()),

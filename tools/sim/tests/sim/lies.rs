@@ -571,7 +571,7 @@ mod moves {
     use crate::with_moves;
 
     #[test]
-    fn losing_a_batch_of_an_excerpt() {
+    fn losing_a_batch_of_a_copied_range() {
         breaks(with_moves(nodes(1)), Lie::MovesTooLittle, 1, "moves: the copy");
     }
 

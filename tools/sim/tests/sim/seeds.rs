@@ -96,7 +96,7 @@ fn seeds_do_everything_to_dense_files() {
 #[ignore = "rare events take many seeds"]
 fn some_seed_needs_the_vote_of_a_member_that_gets_a_snapshot() {
     pass_and_count(nodes(3), &[], 300, |report| {
-        [(report.counts.filling_votes, "votes during a snapshot")].into_iter()
+        [(report.counts.votes_while_installing, "votes during a snapshot")].into_iter()
     });
 }
 
@@ -216,7 +216,7 @@ fn seeds_with_racks_pass_and_read_from_followers() {
 }
 
 #[test]
-fn seeds_pass_with_upkeep_in_small_steps() {
+fn seeds_pass_with_maintenance_in_small_time_slices() {
     all_pass(Options { small_steps: true, ..nodes(3) }, 1..3);
     all_pass(Options { small_steps: true, ..transactions(3) }, 1..3);
 }

@@ -51,8 +51,8 @@ impl Node {
         };
         self.write_credit += rate;
         let is_paid = |write: &&Output| {
-            let Output::WriteJournal { page, .. } = write else { return true };
-            let left = self.write_credit.checked_sub(page.bytes().len());
+            let Output::WriteJournal { buffer, .. } = write else { return true };
+            let left = self.write_credit.checked_sub(buffer.bytes().len());
             left.inspect(|left| self.write_credit = *left).is_some()
         };
         self.writes.iter().take_while(is_paid).count()
@@ -211,11 +211,11 @@ impl Cluster {
                 Output::WriteJournal { group, .. } if this.stalled == Some(group) => {
                     this.writes.push_back(write);
                 }
-                Output::WriteJournal { group, write, segment, at, page } => {
-                    let bytes = page.bytes().len();
+                Output::WriteJournal { group, write, segment, at, buffer } => {
+                    let bytes = buffer.bytes().len();
                     assert!(bytes <= ENTRY_BYTES_MAX, "a start would not believe {bytes} bytes");
                     self.journal_writes += 1;
-                    this.disk_of(group).write(segment, at, page.bytes());
+                    this.disk_of(group).write(segment, at, buffer.bytes());
                     this.inputs.push_back(Input::JournalWritten { group, write, result: Ok(()) });
                 }
                 Output::MarkDirectory { level } if this.disk_is_full => {

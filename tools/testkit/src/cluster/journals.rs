@@ -41,7 +41,7 @@ impl Cluster {
         let entries = self.entries_of(node);
         let found = entries.iter().find_map(|bytes| {
             let position = Position(position_in(bytes));
-            holds(&Entry::of_page(bytes, position)).then_some(position)
+            holds(&Entry::of_buffer(bytes, position)).then_some(position)
         });
         found.expect("the record is on disk")
     }

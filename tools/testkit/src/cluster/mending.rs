@@ -242,9 +242,9 @@ impl Cluster {
     /// Sends a request to a node, as a node that isn't open does.
     fn ask_as_who_waits(&mut self, node: usize, request: &Request<'_>) -> Bytes {
         let connection = self.new_connection(node);
-        let hello = Request::Hello(Hello::of_visitor("test"));
-        self.ask_as_visitor(connection, 0, &hello);
-        let answer = self.ask_as_visitor(connection, 1, request);
+        let hello = Request::Hello(Hello::of_admin_client("test"));
+        self.ask_as_admin_client(connection, 0, &hello);
+        let answer = self.ask_as_admin_client(connection, 1, request);
         self.hang_up(connection);
         answer
     }
@@ -252,9 +252,9 @@ impl Cluster {
     /// The layout that a node tells a tool.
     pub fn layout_told(&mut self, node: usize) -> Layout {
         let connection = self.new_connection(node);
-        let hello = Request::Hello(Hello::of_visitor("test"));
-        self.ask_as_visitor(connection, 0, &hello);
-        let answer = self.ask_as_visitor(connection, 1, &Request::Layout);
+        let hello = Request::Hello(Hello::of_admin_client("test"));
+        self.ask_as_admin_client(connection, 0, &hello);
+        let answer = self.ask_as_admin_client(connection, 1, &Request::Layout);
         Layout::from_bytes(&answer).expect("a layout")
     }
 
@@ -263,7 +263,7 @@ impl Cluster {
     pub fn greet_twice(&mut self, node: usize, other: usize) {
         let connection = self.new_connection(node);
         let hello = own_hello(&self.nodes[other].config);
-        self.ask_as_visitor(connection, 0, &Request::Hello(hello.clone()));
+        self.ask_as_admin_client(connection, 0, &Request::Hello(hello.clone()));
         let again = Hello { shard: ShardId(1), shards: 2, ..hello };
         let mut request = Vec::new();
         Request::Hello(again).encode(&mut request);
@@ -272,7 +272,12 @@ impl Cluster {
         self.hang_up(connection);
     }
 
-    fn ask_as_visitor(&mut self, on: ConnectionId, serial: u32, request: &Request<'_>) -> Bytes {
+    fn ask_as_admin_client(
+        &mut self,
+        on: ConnectionId,
+        serial: u32,
+        request: &Request<'_>,
+    ) -> Bytes {
         let mut payload = Vec::new();
         request.encode(&mut payload);
         self.ask_in_duplex(on, Serial::new(serial), &payload, 1000).expect("the node answers")

@@ -8,19 +8,19 @@
 //! [`Cluster::boot_shards`], they are the shards of a lone node.
 //!
 //! `nodes` starts and kills them. `network`, `disks`, `bucket`, `logins` and `schemas` carry out
-//! their outputs. `clients` and `upkeep` send requests, `journals` and `mending` damage and repair
-//! files.
+//! their outputs. `clients` and `maintenance` send requests, `journals` and `mending` damage and
+//! repair files.
 
 mod bucket;
 pub(crate) mod clients;
 mod disks;
 mod journals;
 mod logins;
+mod maintenance;
 pub(crate) mod mending;
 pub(crate) mod network;
 mod nodes;
 mod schemas;
-mod upkeep;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

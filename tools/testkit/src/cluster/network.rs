@@ -7,9 +7,9 @@ use bytes::Bytes;
 use super::{Cluster, Node};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::ResponseSlice;
+use hutong_core::shard::peers::admin_call::{self, AdminCall, Change};
 use hutong_core::shard::peers::hello::{Hello, hello_answer};
 use hutong_core::shard::peers::kinds::RequestKind;
-use hutong_core::shard::peers::visit::{self, Change, Visit};
 use hutong_core::shard::peers::wire::Request;
 use hutong_protocol::duplex::{Frames, Kind, Serial, put};
 use hutong_protocol::kafka::frame::next_frame;
@@ -55,24 +55,28 @@ fn without_clocks(bytes: &[u8]) -> Bytes {
 impl Cluster {
     /// Asks a node for a change of the cluster.
     pub fn change(&mut self, node: usize, change: Change) -> Result<(), String> {
-        self.visit(node, &Visit::Change(change))
+        self.admin_call(node, &AdminCall::Change(change))
     }
 
     /// Sends a visitor's request to a node, as tools do.
-    pub fn visit(&mut self, node: usize, visit: &Visit) -> Result<(), String> {
+    pub fn admin_call(&mut self, node: usize, call: &AdminCall) -> Result<(), String> {
         let connection = self.new_connection(node);
-        self.visit_on(connection, visit)
+        self.admin_call_on(connection, call)
     }
 
     /// The same on a connection that the test has opened.
-    pub fn visit_on(&mut self, connection: ConnectionId, visit: &Visit) -> Result<(), String> {
+    pub fn admin_call_on(
+        &mut self,
+        connection: ConnectionId,
+        call: &AdminCall,
+    ) -> Result<(), String> {
         let mut own = Vec::new();
-        Request::Hello(Hello::of_visitor("")).encode(&mut own);
+        Request::Hello(Hello::of_admin_client("")).encode(&mut own);
         let greeting = self.ask_in_duplex(connection, Serial::default(), &own, 2000);
         let greeting = hello_answer(&greeting.ok_or("no answer")?).expect("an answer");
         greeting.map_err(|refusal| refusal.why)?;
-        let answer = self.ask_in_duplex(connection, Serial::new(1), &visit.encode(), 2000);
-        visit::answer(&answer.ok_or("no answer")?).expect("an answer").map(drop)
+        let answer = self.ask_in_duplex(connection, Serial::new(1), &call.encode(), 2000);
+        admin_call::answer(&answer.ok_or("no answer")?).expect("an answer").map(drop)
     }
 
     /// Sends a request of the peer protocol. Returns the answer if it comes within this time.
@@ -225,7 +229,7 @@ impl Cluster {
         }
         let slices = parts.iter().map(|part| match part {
             ResponseSlice::Bytes(bytes) => &bytes[..],
-            ResponseSlice::Page { page, start, end } => &page.bytes()[*start..*end],
+            ResponseSlice::Buffer { buffer, start, end } => &buffer.bytes()[*start..*end],
         });
         let mut frames = Bytes::from(slices.collect::<Vec<_>>().concat());
         self.tell(node, Input::Sent { connection, bytes: frames.len() });

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hutong_core::metadata::layout::growth::Room;
 use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 use hutong_protocol::limits::{
     CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX, RETENTION_INTERVAL,
@@ -96,7 +96,7 @@ impl Cluster {
         });
         cluster.run_ms(10);
         let leader = cluster.leader_of_group(CATALOG_GROUP);
-        cluster.visit(leader, &Visit::Raise { to }).expect("the level rises");
+        cluster.admin_call(leader, &AdminCall::Raise { to }).expect("the level rises");
         cluster
     }
 
@@ -127,7 +127,7 @@ impl Cluster {
             retention_interval: RETENTION_INTERVAL,
             journal_bytes: u64::MAX,
             compaction_keys: 1000,
-            step_items: hutong_protocol::limits::STEP_ITEMS,
+            slice_items: hutong_protocol::limits::SLICE_ITEMS,
             bucket: Default::default(),
             first_settings: Default::default(),
             producer_epoch_max: PRODUCER_EPOCH_MAX,

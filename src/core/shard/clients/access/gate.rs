@@ -4,7 +4,7 @@
 use super::login::Step;
 use super::rights::Asker;
 use super::{Session, Sessions};
-use crate::shard::boundary::news::Staleness;
+use crate::shard::boundary::gossip::Staleness;
 use crate::shard::cluster::catalog_control::CatalogControl;
 use crate::shard::peers::trust::Trust;
 use hutong_protocol::kafka::api::API_VERSIONS_KEY;

@@ -22,7 +22,7 @@ use super::checks::{Checks, Proof};
 use super::{Client, Sessions};
 use crate::metadata::access::Access;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::{RequestId, Ticket};
+use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::clients::connections::Connections;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
@@ -130,19 +130,19 @@ impl Login<'_> {
     }
 
     /// Answers a SaslHandshake request.
-    pub fn handshake(&mut self, ticket: Ticket, request: &SaslHandshakeRequest) {
-        let (connection, now) = (ticket.connection(), self.audit.now.time);
+    pub fn handshake(&mut self, request_context: RequestContext, request: &SaslHandshakeRequest) {
+        let (connection, now) = (request_context.connection(), self.audit.now.time);
         let Some(session) = self.sessions.get_mut(connection) else { return };
         let listener = self.audit.config.access.listeners.get(session.client.listener.0 as usize);
         let mut response = SaslHandshakeResponse::default();
         let Some(listener) = listener.filter(|listener| listener.protocol.has_sasl()) else {
             response.error_code = ErrorCode::ILLEGAL_SASL_STATE.code();
-            return self.connections.respond(ticket, &response);
+            return self.connections.respond(request_context, &response);
         };
         let names: Vec<_> = listener.mechanisms.iter().map(|offered| offered.name()).collect();
         response.mechanisms = names.iter().map(|name| StrBytes::from_static_str(name)).collect();
         let asked = listener.mechanisms.iter().find(|own| own.name() == request.mechanism.as_str());
-        let is_bare = ticket.version() == 0;
+        let is_bare = request_context.version() == 0;
         let (code, why) = match (asked.copied(), session.logged_in) {
             (None, _) => (
                 ErrorCode::UNSUPPORTED_SASL_MECHANISM,
@@ -162,24 +162,24 @@ impl Login<'_> {
                     self.sessions.close_at(connection, Some(deadline));
                 }
                 self.sessions.inspects = true;
-                return self.connections.respond(ticket, &response);
+                return self.connections.respond(request_context, &response);
             }
         };
-        self.connections.respond(ticket, &response.with_error_code(code.code()));
+        self.connections.respond(request_context, &response.with_error_code(code.code()));
         self.break_off(connection, &why);
     }
 
     /// Handles a SaslAuthenticate request.
-    pub(crate) fn authenticate(&mut self, ticket: Ticket, bytes: &[u8]) {
-        if let Some(&mut Exchange { mechanism, .. }) = self.exchange(ticket.connection()) {
-            let (request_id, header) = (ticket.id, Some(ticket.header));
+    pub(crate) fn authenticate(&mut self, request_context: RequestContext, bytes: &[u8]) {
+        if let Some(&mut Exchange { mechanism, .. }) = self.exchange(request_context.connection()) {
+            let (request_id, header) = (request_context.id, Some(request_context.header));
             return self.on_token(Token { request_id, header, mechanism }, bytes);
         }
         let why = "No login is under way: it begins with a handshake on a listener with SASL.";
         let response = SaslAuthenticateResponse::default()
             .with_error_code(ErrorCode::ILLEGAL_SASL_STATE.code())
             .with_error_message(Some(StrBytes::from_static_str(why)));
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     pub(super) fn exchange(&mut self, connection: ConnectionId) -> Option<&mut Exchange> {
@@ -202,7 +202,7 @@ impl Login<'_> {
             // with very large numbers.
             response.session_lifetime_ms = lifetime.as_millis().clamp(1, i32::MAX as u128) as i64;
         }
-        self.connections.respond(Ticket { id: token.request_id, header }, &response);
+        self.connections.respond(RequestContext { id: token.request_id, header }, &response);
     }
 
     /// Ends a login whose client has proved that it is `user`. `valid` is for how long the proof
@@ -307,7 +307,7 @@ impl Login<'_> {
                 let response = SaslAuthenticateResponse::default()
                     .with_error_code(ErrorCode::SASL_AUTHENTICATION_FAILED.code())
                     .with_error_message(Some(StrBytes::from_string(why)));
-                self.connections.respond(Ticket { id: request_id, header }, &response);
+                self.connections.respond(RequestContext { id: request_id, header }, &response);
             }
             Step::Exchange(_) => self.break_off(connection, "its login took too long"),
             _ => {}

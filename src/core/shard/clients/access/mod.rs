@@ -13,7 +13,7 @@ use slab::Slab;
 
 use crate::metadata::Catalog;
 use crate::shard::boundary::access::AccessConfig;
-use crate::shard::boundary::news::Staleness;
+use crate::shard::boundary::gossip::Staleness;
 use crate::shard::peers::trust::Trust;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 use hutong_protocol::model::time::Time;

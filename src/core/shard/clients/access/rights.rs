@@ -14,7 +14,7 @@ use kafka_protocol::messages::ApiKey;
 use super::{Client, Sessions, needs};
 use crate::metadata::access::Access;
 use crate::metadata::{Catalog, Topic};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{ACL_NAME_BYTES_MAX, DENIALS_PER_TURN_MAX};
 use hutong_protocol::model::ids::ConnectionId;
@@ -28,9 +28,9 @@ pub struct Asker {
     pub api: i16,
 }
 
-impl From<Ticket> for Asker {
-    fn from(ticket: Ticket) -> Asker {
-        Asker { connection: ticket.connection(), api: ticket.header.api_key }
+impl From<RequestContext> for Asker {
+    fn from(request_context: RequestContext) -> Asker {
+        Asker { connection: request_context.connection(), api: request_context.header.api_key }
     }
 }
 

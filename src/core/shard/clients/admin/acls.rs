@@ -17,8 +17,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::metadata::access::AccessChange;
-use crate::metadata::{Command, ReceiptChange};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::metadata::{Command, FingerprintChange};
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{Admin, Response, text};
 use hutong_protocol::kafka::admin_fields::EVEN_IF_OFF_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -72,18 +72,23 @@ impl Admin<'_> {
     }
 
     /// Answers a DescribeAcls request.
-    pub(crate) fn describe_acls(&mut self, ticket: Ticket, request: &DescribeAclsRequest) {
+    pub(crate) fn describe_acls(
+        &mut self,
+        request_context: RequestContext,
+        request: &DescribeAclsRequest,
+    ) {
         let mut response = DescribeAclsResponse::default().with_error_message(None);
         if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
             let catalog = &self.control.catalog;
             match self.has_right().and(Reader::new(field).u64().or(Err(BAD_FIELD))) {
                 Err(refusal) => (response.error_code, response.error_message) = refused(refusal),
                 Ok(list) => {
-                    let receipts = catalog.mirrored().receipts(list).flat_map(u64::to_le_bytes);
-                    response.unknown_tagged_fields.insert(MIRROR_TAG, receipts.collect());
+                    let fingerprints =
+                        catalog.mirrored().fingerprints(list).flat_map(u64::to_le_bytes);
+                    response.unknown_tagged_fields.insert(MIRROR_TAG, fingerprints.collect());
                 }
             }
-            return self.connections.respond(ticket, &response);
+            return self.connections.respond(request_context, &response);
         }
         match self.may_use_acls(&request.unknown_tagged_fields).and(filter_of!(request)) {
             Err(refusal) => (response.error_code, response.error_message) = refused(refusal),
@@ -92,13 +97,13 @@ impl Admin<'_> {
                 response.resources = by_resource(acls.filter(|acl| filter.matches(acl)));
             }
         }
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// Handles a CreateAcls request. All its valid ACLs are one command.
-    pub fn create_acls(&mut self, ticket: Ticket, request: &CreateAclsRequest) {
+    pub fn create_acls(&mut self, request_context: RequestContext, request: &CreateAclsRequest) {
         if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
-            return self.change_receipts(ticket, field);
+            return self.change_fingerprints(request_context, field);
         }
         let allowed = self.may_use_acls(&request.unknown_tagged_fields);
         let mut acls = Vec::new();
@@ -113,23 +118,27 @@ impl Admin<'_> {
         let response = CreateAclsResponse::default().with_results(results.collect());
         let command = (!acls.is_empty()).then_some(Command::Access(AccessChange::CreateAcls(acls)));
         let response = Response::CreateAcls(response);
-        self.run(ticket, self.config_deadline(), response, vec![command], false);
+        self.run(request_context, self.config_deadline(), response, vec![command], false);
     }
 
-    fn change_receipts(&mut self, ticket: Ticket, field: &[u8]) {
-        let change = ReceiptChange::decode(&mut Reader::new(field)).or(Err(BAD_FIELD));
-        let command = self.has_right().and(change).map(Command::ChangeReceipts);
+    fn change_fingerprints(&mut self, request_context: RequestContext, field: &[u8]) {
+        let change = FingerprintChange::decode(&mut Reader::new(field)).or(Err(BAD_FIELD));
+        let command = self.has_right().and(change).map(Command::ChangeFingerprints);
         let mut result = AclCreationResult::default().with_error_code(PENDING);
         if let Err(refusal) = command {
             (result.error_code, result.error_message) = refused(refusal);
         }
         let response =
             Response::CreateAcls(CreateAclsResponse::default().with_results(vec![result]));
-        self.run(ticket, self.config_deadline(), response, vec![command.ok()], false);
+        self.run(request_context, self.config_deadline(), response, vec![command.ok()], false);
     }
 
     /// Handles a DeleteAcls request. All ACLs that its filters find are one command.
-    pub(crate) fn delete_acls(&mut self, ticket: Ticket, request: &DeleteAclsRequest) {
+    pub(crate) fn delete_acls(
+        &mut self,
+        request_context: RequestContext,
+        request: &DeleteAclsRequest,
+    ) {
         let allowed = self.may_use_acls(&request.unknown_tagged_fields);
         let all = &self.control.catalog.access().acls;
         let mut acls = BTreeSet::new();
@@ -160,7 +169,7 @@ impl Admin<'_> {
         let acls: Vec<Acl> = acls.into_iter().cloned().collect();
         let command = (!acls.is_empty()).then_some(Command::Access(AccessChange::DeleteAcls(acls)));
         let response = Response::DeleteAcls(response);
-        self.run(ticket, self.config_deadline(), response, vec![command], false);
+        self.run(request_context, self.config_deadline(), response, vec![command], false);
     }
 }
 

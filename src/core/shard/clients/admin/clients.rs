@@ -3,7 +3,7 @@
 use kafka_protocol::messages::{ApiKey, DescribeClusterResponse};
 
 use crate::metadata::DecodeError;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{Admin, Refusal, text};
 use crate::shard::clients::connections::{Flows, Listed};
 use hutong_protocol::kafka::client_fields::{
@@ -16,7 +16,7 @@ impl Admin<'_> {
     /// Answers a request for a page of clients.
     pub(super) fn list_clients(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         wanted: Result<WantedClients, DecodeError>,
     ) {
         let mut response = DescribeClusterResponse::default();
@@ -26,7 +26,7 @@ impl Admin<'_> {
                 (response.error_code, response.error_message) = (code.code(), Some(text(&why)));
             }
         }
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     fn page_of_clients(

@@ -23,7 +23,7 @@ use crate::metadata::{
     DescribedConfig, Topic, TopicConfig, default_of_all,
 };
 use crate::shard::boundary::bucket::BucketState;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, split, text};
 use hutong_protocol::kafka::admin_fields::{LOSSES_TAG, ONLY_SET_TAG};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -47,7 +47,11 @@ type Change = Result<(String, ConfigChange), Refusal>;
 
 impl Admin<'_> {
     /// Answers a DescribeConfigs request.
-    pub fn describe_configs(&mut self, ticket: Ticket, request: &DescribeConfigsRequest) {
+    pub fn describe_configs(
+        &mut self,
+        request_context: RequestContext,
+        request: &DescribeConfigsRequest,
+    ) {
         // Each resource is described only once, so that a small request can't get a huge response.
         let mut told = BTreeSet::new();
         let once = request
@@ -79,7 +83,7 @@ impl Admin<'_> {
             }
         });
         let response = DescribeConfigsResponse::default().with_results(results.collect());
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// Removes the topics that the client may not see from the settings that list dead-letter
@@ -104,7 +108,7 @@ impl Admin<'_> {
     /// that version 0 asks for.
     pub(crate) fn list_config_resources(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &ListConfigResourcesRequest,
     ) {
         let (kinds, catalog) = (&request.resource_types, &self.control.catalog);
@@ -114,7 +118,7 @@ impl Admin<'_> {
             response.error_code = code.code();
         } else if !kinds.iter().all(|kind| known.contains(kind)) {
             response.error_code = ErrorCode::UNSUPPORTED_VERSION.code();
-        } else if ticket.version() >= 1 {
+        } else if request_context.version() >= 1 {
             let mut list = |kind, names: &mut dyn Iterator<Item = StrBytes>| {
                 if kinds.is_empty() || kinds.contains(&kind) {
                     let blank = ConfigResource::default().with_resource_type(kind);
@@ -130,7 +134,7 @@ impl Admin<'_> {
             let topics = topics.filter(|name| rights.may_list(ResourceKind::Topic, name));
             list(TOPIC, &mut topics.map(text));
         }
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// Checks the request's right on a resource. This comes before the resource is looked up.
@@ -213,7 +217,11 @@ impl Admin<'_> {
 
     /// Handles an AlterConfigs request. Settings that it doesn't name go back to their defaults,
     /// unless that deletes records (`resets`).
-    pub fn alter_configs(&mut self, ticket: Ticket, request: &AlterConfigsRequest) {
+    pub fn alter_configs(
+        &mut self,
+        request_context: RequestContext,
+        request: &AlterConfigsRequest,
+    ) {
         let resources = request.resources.iter().map(|resource| {
             let changes = resource
                 .configs
@@ -223,13 +231,13 @@ impl Admin<'_> {
         });
         let (results, commands) = self.alter_all(resources, true);
         let response = AlterConfigsResponse::default().with_responses(results);
-        self.run_if_harmless(ticket, response, commands, request.validate_only);
+        self.run_if_harmless(request_context, response, commands, request.validate_only);
     }
 
     /// Handles an IncrementalAlterConfigs request.
     pub(crate) fn incremental_alter_configs(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &IncrementalAlterConfigsRequest,
     ) {
         let resources = request.resources.iter().map(|resource| {
@@ -248,10 +256,16 @@ impl Admin<'_> {
         });
         let response = IncrementalAlterConfigsResponse::default().with_responses(results.collect());
         if request.validate_only && request.unknown_tagged_fields.contains_key(&LOSSES_TAG) {
-            return self.count_losses(ticket, response, commands);
+            return self.count_losses(request_context, response, commands);
         }
         let response = Response::IncrementalAlterConfigs(response);
-        self.run(ticket, self.config_deadline(), response, commands, request.validate_only);
+        self.run(
+            request_context,
+            self.config_deadline(),
+            response,
+            commands,
+            request.validate_only,
+        );
     }
 
     /// The preliminary result and the command for each resource, which is given as its kind, its

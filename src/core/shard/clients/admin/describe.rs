@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use crate::metadata::name::is_reserved;
 use crate::metadata::{CatalogError, PartitionPlacement, Topic};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{Admin, error_code, text};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::cluster::replicas::{Naming, Replica};
@@ -89,30 +89,30 @@ struct Asker {
 
 impl Admin<'_> {
     /// Answers an ApiVersions request.
-    pub fn api_versions(&mut self, ticket: Ticket, request: &ApiVersionsRequest) {
-        let named = ticket.version() < SOFTWARE_NAME_FROM
+    pub fn api_versions(&mut self, request_context: RequestContext, request: &ApiVersionsRequest) {
+        let named = request_context.version() < SOFTWARE_NAME_FROM
             || (is_valid_software_name(&request.client_software_name)
                 && is_valid_software_name(&request.client_software_version));
-        if named && ticket.version() >= SOFTWARE_NAME_FROM {
+        if named && request_context.version() >= SOFTWARE_NAME_FROM {
             let (name, version) = (&request.client_software_name, &request.client_software_version);
-            self.connections.note_library(ticket.connection(), name, version);
+            self.connections.note_library(request_context.connection(), name, version);
         }
         let error = if named { ErrorCode::NONE } else { ErrorCode::INVALID_REQUEST };
         let level = self.control.has_catalog().then(|| self.control.catalog.level().0);
-        let mut response = api_versions_response(ticket.version(), error.code(), level);
+        let mut response = api_versions_response(request_context.version(), error.code(), level);
         if level.is_some() {
             let catalog = &self.control.catalog;
             let (version, epoch) = (catalog.transaction_version(), catalog.features_epoch());
             add_transaction_version(&mut response, version, epoch);
         }
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// Answers a Metadata request. If a missing topic may be created automatically, its creation
     /// has begun by then.
-    pub fn metadata(&mut self, ticket: Ticket, request: MetadataRequest) {
-        let version = ticket.version();
-        let listener = self.connections.listener(ticket.connection());
+    pub fn metadata(&mut self, request_context: RequestContext, request: MetadataRequest) {
+        let version = request_context.version();
+        let listener = self.connections.listener(request_context.connection());
         let unreached = match version {
             LISTENER_ERROR_FROM.. => ErrorCode::LISTENER_NOT_FOUND,
             _ => ErrorCode::LEADER_NOT_AVAILABLE,
@@ -144,7 +144,9 @@ impl Admin<'_> {
                 });
                 let described =
                     asked.filter(|asked| told.insert(*asked)).map(|asked| match asked {
-                        Ok(name) => self.metadata_by_name(ticket.connection(), name, create),
+                        Ok(name) => {
+                            self.metadata_by_name(request_context.connection(), name, create)
+                        }
                         Err(id) => self.metadata_by_id(id, version),
                     });
                 described.collect()
@@ -190,7 +192,7 @@ impl Admin<'_> {
             response.unknown_tagged_fields.insert(MIRROR_TAG, memory.encode().into());
         }
         let topics = self.with_partitions(&topics, version, asker);
-        self.connections.respond(ticket, &EncodedMetadata { response, topics });
+        self.connections.respond(request_context, &EncodedMetadata { response, topics });
     }
 
     fn tell_if_up_to_date(&self, request: &MetadataRequest, response: &mut MetadataResponse) {
@@ -385,20 +387,24 @@ impl Admin<'_> {
     }
 
     /// Answers a DescribeCluster request.
-    pub(crate) fn describe_cluster(&mut self, ticket: Ticket, request: &DescribeClusterRequest) {
+    pub(crate) fn describe_cluster(
+        &mut self,
+        request_context: RequestContext,
+        request: &DescribeClusterRequest,
+    ) {
         /// Kafka's number for brokers. 2 would mean Kafka's separate controllers.
         const BROKERS: i8 = 1;
         if let Some(wanted) = WantedClients::of(request) {
-            return self.list_clients(ticket, wanted);
+            return self.list_clients(request_context, wanted);
         }
-        let listener = self.connections.listener(ticket.connection());
+        let listener = self.connections.listener(request_context.connection());
         let mut response = DescribeClusterResponse::default()
             .with_cluster_id(text(self.cluster.id()))
             .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
             .with_cluster_authorized_operations(
                 self.cluster_operations(request.include_cluster_authorized_operations),
             );
-        if ticket.version() >= 1 && request.endpoint_type != BROKERS {
+        if request_context.version() >= 1 && request.endpoint_type != BROKERS {
             response.error_code = ErrorCode::UNSUPPORTED_ENDPOINT_TYPE.code();
             response.error_message = Some(text("only brokers can be described"));
             response.endpoint_type = request.endpoint_type;
@@ -424,13 +430,13 @@ impl Admin<'_> {
                 });
             response.brokers = brokers.collect();
         }
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// Answers a DescribeTopicPartitions request with as many partitions as fit.
     pub(crate) fn describe_topic_partitions(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &DescribeTopicPartitionsRequest,
     ) {
         let first = request.cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());
@@ -453,7 +459,7 @@ impl Admin<'_> {
         names.dedup();
         let resumed = request.cursor.as_ref().filter(|_| names.first() == Some(&first));
         let mut from = resumed.map_or(0, |at| usize::try_from(at.partition_index).unwrap_or(0));
-        let listener = self.connections.listener(ticket.connection());
+        let listener = self.connections.listener(request_context.connection());
         let unreached = ErrorCode::LISTENER_NOT_FOUND;
         let asker = Asker { listener, unreached, naming: Naming::AsAssigned, reads_tags: true };
         let asked = usize::try_from(request.response_partition_limit).unwrap_or(0).max(1);
@@ -473,7 +479,7 @@ impl Admin<'_> {
                 break;
             }
         }
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     fn topic_partitions(

@@ -7,7 +7,7 @@ use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaE
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{Admin, Response, text};
 use crate::shard::clients::fetch::place;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -34,7 +34,11 @@ pub(super) struct Election {
 
 impl Admin<'_> {
     /// Handles an ElectLeaders request.
-    pub(crate) fn elect_leaders(&mut self, ticket: Ticket, request: &ElectLeadersRequest) {
+    pub(crate) fn elect_leaders(
+        &mut self,
+        request_context: RequestContext,
+        request: &ElectLeadersRequest,
+    ) {
         let (catalog, denied) = (&self.control.catalog, self.rights().cluster().err());
         let asked: Vec<(TopicName, Vec<i32>)> = match &request.topic_partitions {
             Some(named) => {
@@ -85,12 +89,13 @@ impl Admin<'_> {
                 ReplicaElectionResult::default().with_topic(name).with_partition_result(results),
             );
         }
-        let code = denied.filter(|_| ticket.version() > 0).unwrap_or_default();
+        let code = denied.filter(|_| request_context.version() > 0).unwrap_or_default();
         let response = ElectLeadersResponse::default().with_error_code(code.code());
         let response = Response::ElectLeaders(response.with_replica_election_results(topics));
         let deadline = self.deadline_after(request.timeout_ms.min(WAIT_MS_MAX));
         let missing = election.groups.len();
-        let id = self.requests.begin(ticket, deadline, response, missing, self.connections);
+        let id =
+            self.requests.begin(request_context, deadline, response, missing, self.connections);
         self.requests.elections.insert(id, election);
         self.requests.answer_if_complete(id, self.connections);
     }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::metadata::{Catalog, Command};
 use crate::shard::boundary::config::ShardConfig;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, text};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::peers::Peers;
@@ -38,12 +38,12 @@ impl Admin<'_> {
     /// and the waiter for the result, so that the caller can raise it.
     pub(crate) fn update_features(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &UpdateFeaturesRequest,
     ) -> Option<(FeatureLevel, CommandWaiter)> {
         if let Err(code) = self.rights().cluster() {
             let response = UpdateFeaturesResponse::default().with_error_code(code.code());
-            self.connections.respond(ticket, &response);
+            self.connections.respond(request_context, &response);
             return None;
         }
         let asked = each_once(&request.feature_updates, |update| update.feature.as_str());
@@ -84,7 +84,7 @@ impl Admin<'_> {
         let response = Response::UpdateFeatures(response.with_error_message(None));
         let deadline = self.deadline_after(request.timeout_ms);
         let (requests, connections) = (&mut *self.requests, &mut *self.connections);
-        let id = requests.begin(ticket, deadline, response, wanted.len(), connections);
+        let id = requests.begin(request_context, deadline, response, wanted.len(), connections);
         requests.answer_if_complete(id, connections);
         let mut raise = None;
         for (part, step) in wanted {

@@ -17,47 +17,55 @@ use kafka_protocol::messages::{
 use crate::metadata::PartitionPlacement;
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{Admin, text};
 use crate::shard::clients::fetch::place;
 use crate::shard::cluster::replicas::Naming;
-use crate::shard::log::evidence::EVIDENCE_OVERDUE;
+use crate::shard::log::read_barrier::PROOF_OVERDUE;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::node_health::NodeHealth;
 use hutong_protocol::security::acl::ResourceKind;
 
 impl Admin<'_> {
     /// Handles a DescribeLogDirs request. The response is sent once the disk's size is known.
-    pub(crate) fn describe_log_dirs(&mut self, ticket: Ticket, request: DescribeLogDirsRequest) {
+    pub(crate) fn describe_log_dirs(
+        &mut self,
+        request_context: RequestContext,
+        request: DescribeLogDirsRequest,
+    ) {
         if let Err(code) = self.rights().cluster() {
             let response = DescribeLogDirsResponse::default().with_error_code(code.code());
-            return self.connections.respond(ticket, &response);
+            return self.connections.respond(request_context, &response);
         }
-        self.connections.hold(ticket.id);
+        self.connections.hold(request_context.id);
         let waiting = &mut self.requests.log_dirs;
         if waiting.is_empty() {
             self.outputs.push_back(Output::MeasureDisk);
         }
-        waiting.push((ticket, request));
+        waiting.push((request_context, request));
     }
 
     /// Answers all requests that wait for the size of the disk. `space` is `None` if the system
     /// doesn't know it.
     pub(crate) fn disk_measured(&mut self, space: Option<DiskSpace>) {
-        for (ticket, request) in std::mem::take(&mut self.requests.log_dirs) {
-            let mut result = self.health().tag(self.log_dir(ticket, &request));
+        for (request_context, request) in std::mem::take(&mut self.requests.log_dirs) {
+            let mut result = self.health().tag(self.log_dir(request_context, &request));
             if let Some(DiskSpace { total, free }) = space {
                 result.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
                 result.usable_bytes = i64::try_from(free).unwrap_or(i64::MAX);
             }
             let response = DescribeLogDirsResponse::default().with_results(vec![result]);
-            self.connections.respond(ticket, &response);
+            self.connections.respond(request_context, &response);
         }
     }
 
     /// The partitions of this shard with their sizes, and an error if the disk is full.
-    fn log_dir(&self, ticket: Ticket, request: &DescribeLogDirsRequest) -> DescribeLogDirsResult {
-        let (mut topics, rights) = (Vec::new(), self.rights().of(ticket.into()));
+    fn log_dir(
+        &self,
+        request_context: RequestContext,
+        request: &DescribeLogDirsRequest,
+    ) -> DescribeLogDirsResult {
+        let (mut topics, rights) = (Vec::new(), self.rights().of(request_context.into()));
         // `hutong topic describe` names every topic, so a search in the list would be quadratic.
         let mut named: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
         for topic in request.topics.iter().flatten() {
@@ -115,7 +123,7 @@ impl Admin<'_> {
     /// with the directories that DescribeLogDirs has reported.
     pub(crate) fn alter_replica_log_dirs(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &AlterReplicaLogDirsRequest,
     ) {
         let mut response = AlterReplicaLogDirsResponse::default();
@@ -132,7 +140,7 @@ impl Admin<'_> {
                 response.results.push(result.with_partitions(partitions.collect()));
             }
         }
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// Checks that this node has a partition in this directory, or is getting it.
@@ -161,9 +169,9 @@ impl Admin<'_> {
         NodeHealth {
             disk_hangs: self.groups.iter().any(|group| group.disk_hangs()),
             is_out_of_date: overview.out_of_date.contains(&own),
-            lacks_evidence: self.gate.waited(self.now.time) >= EVIDENCE_OVERDUE,
+            lacks_barrier_proof: self.read_barrier.waited(self.now.time) >= PROOF_OVERDUE,
             unreached: unreached.iter().map(|node| node.0).collect(),
-            spared_ms: self.gate.clock.spared().map_or(0, |spared| spared.left_ms as u64),
+            spared_ms: self.read_barrier.clock.spared().map_or(0, |spared| spared.left_ms as u64),
         }
     }
 }

@@ -27,7 +27,7 @@ use crate::metadata::access::AccessFault;
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::access::rights::{Allowed, Rights};
@@ -36,7 +36,7 @@ use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
-use crate::shard::log::evidence::Gate;
+use crate::shard::log::read_barrier::ReadBarrier;
 use crate::shard::peers::Peers;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
@@ -74,7 +74,7 @@ pub struct Admin<'a> {
     pub config: &'a ShardConfig,
     pub control: &'a mut CatalogControl,
     pub cluster: &'a Cluster,
-    pub(crate) gate: &'a Gate,
+    pub(crate) read_barrier: &'a ReadBarrier,
     pub peers: &'a mut Peers,
     pub groups: &'a mut RaftGroups,
     pub connections: &'a mut Connections,
@@ -98,7 +98,7 @@ pub struct AdminRequests {
     logged: BTreeSet<&'static str>,
     /// DescribeLogDirs requests that wait for the size of the disk. Each connection has one at
     /// most.
-    log_dirs: Vec<(Ticket, DescribeLogDirsRequest)>,
+    log_dirs: Vec<(RequestContext, DescribeLogDirsRequest)>,
     /// The problems that the node's threads for the bucket have found. Only shard 0 gets them.
     pub(crate) bucket: BucketHealth,
     quorum: QuorumRequests,
@@ -109,7 +109,7 @@ pub struct AdminRequests {
 
 #[derive(Debug)]
 struct AdminRequest {
-    ticket: Ticket,
+    request_context: RequestContext,
     deadline: Time,
     /// The response, which is filled in as the request's commands finish. Entries that aren't done
     /// yet have the error REQUEST_TIMED_OUT.
@@ -145,14 +145,14 @@ impl AdminRequests {
     /// If there are none, the caller must call `answer_if_complete` to send the response.
     fn begin(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         deadline: Time,
         response: Response,
         missing: usize,
         connections: &mut Connections,
     ) -> usize {
-        connections.hold(ticket.id);
-        let request = AdminRequest { ticket, deadline, response, missing };
+        connections.hold(request_context.id);
+        let request = AdminRequest { request_context, deadline, response, missing };
         let id = self.next;
         self.next += 1;
         self.requests.insert(id, request);
@@ -220,27 +220,31 @@ impl AdminRequests {
 
     fn finish(&mut self, id: usize, connections: &mut Connections) {
         let Some(request) = self.requests.remove(&id) else { return };
-        let AdminRequest { ticket, deadline, response, .. } = request;
+        let AdminRequest { request_context, deadline, response, .. } = request;
         self.deadlines.remove(&(deadline, id));
         self.elections.remove(&id);
         match &response {
-            Response::CreateTopics(response) => connections.respond(ticket, response),
-            Response::DeleteTopics(response) => connections.respond(ticket, response),
-            Response::CreatePartitions(response) => connections.respond(ticket, response),
-            Response::AlterConfigs(response) => connections.respond(ticket, response),
-            Response::IncrementalAlterConfigs(response) => connections.respond(ticket, response),
-            Response::DeleteRecords(response) => connections.respond(ticket, response),
-            Response::CreateAcls(response) => connections.respond(ticket, response),
-            Response::DeleteAcls(response) => connections.respond(ticket, response),
-            Response::AlterUsers(response) => connections.respond(ticket, response),
-            Response::AlterQuotas(response) => connections.respond(ticket, response),
-            Response::AlterShareOffsets(response) => connections.respond(ticket, response),
-            Response::DeleteShareOffsets(response) => connections.respond(ticket, response),
-            Response::ElectLeaders(response) => connections.respond(ticket, response),
-            Response::Reassign(response) => connections.respond(ticket, response),
+            Response::CreateTopics(response) => connections.respond(request_context, response),
+            Response::DeleteTopics(response) => connections.respond(request_context, response),
+            Response::CreatePartitions(response) => connections.respond(request_context, response),
+            Response::AlterConfigs(response) => connections.respond(request_context, response),
+            Response::IncrementalAlterConfigs(response) => {
+                connections.respond(request_context, response)
+            }
+            Response::DeleteRecords(response) => connections.respond(request_context, response),
+            Response::CreateAcls(response) => connections.respond(request_context, response),
+            Response::DeleteAcls(response) => connections.respond(request_context, response),
+            Response::AlterUsers(response) => connections.respond(request_context, response),
+            Response::AlterQuotas(response) => connections.respond(request_context, response),
+            Response::AlterShareOffsets(response) => connections.respond(request_context, response),
+            Response::DeleteShareOffsets(response) => {
+                connections.respond(request_context, response)
+            }
+            Response::ElectLeaders(response) => connections.respond(request_context, response),
+            Response::Reassign(response) => connections.respond(request_context, response),
             Response::UpdateFeatures(response) => {
-                let response = features::in_version(response, ticket.version());
-                connections.respond(ticket, &response);
+                let response = features::in_version(response, request_context.version());
+                connections.respond(request_context, &response);
             }
         }
     }
@@ -288,7 +292,7 @@ impl Admin<'_> {
     /// the valid ones. `None` stands for an entry that has already been refused.
     fn run(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         deadline: Time,
         response: Response,
         commands: Vec<Option<Command>>,
@@ -296,25 +300,25 @@ impl Admin<'_> {
     ) {
         let parts = commands.into_iter().enumerate();
         let parts = parts.filter_map(|(part, command)| Some((part, command?)));
-        self.run_parts(ticket, deadline, response, parts, validate_only);
+        self.run_parts(request_context, deadline, response, parts, validate_only);
     }
 
     /// Like `run`, for commands that come with the indexes of their entries in the response. They
     /// are proposed in the given order.
     fn run_parts(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         deadline: Time,
         mut response: Response,
         commands: impl IntoIterator<Item = (usize, Command)>,
         validate_only: bool,
     ) {
-        let may_refuse = quotas::knows_quota_error(&response, ticket.version());
+        let may_refuse = quotas::knows_quota_error(&response, request_context.version());
         let mut proposed = Vec::new();
         for (part, command) in commands {
             let mut checked = self.control.catalog.check(&command);
             if checked.is_ok() && !validate_only {
-                checked = self.spend_partitions(ticket.connection(), &command, may_refuse);
+                checked = self.spend_partitions(request_context.connection(), &command, may_refuse);
             }
             if checked.is_ok() && !validate_only {
                 proposed.push((part, command));
@@ -322,10 +326,10 @@ impl Admin<'_> {
                 response.fill(part, &checked);
             }
         }
-        self.tell_throttle(ticket.connection(), &mut response);
+        self.tell_throttle(request_context.connection(), &mut response);
         let missing = proposed.len();
         let requests = &mut *self.requests;
-        let id = requests.begin(ticket, deadline, response, missing, self.connections);
+        let id = requests.begin(request_context, deadline, response, missing, self.connections);
         for (part, command) in proposed {
             let waiter = CommandWaiter::Admin { request: id, part };
             self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);

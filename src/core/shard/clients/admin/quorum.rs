@@ -23,7 +23,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use crate::replica::status::Member;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::{ReplyTo, Ticket};
+use crate::shard::boundary::request_ids::{ReplyTo, RequestContext};
 use crate::shard::clients::admin::{Admin, text};
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -62,7 +62,7 @@ struct QuorumRequest {
 /// The client, shard or node that gets the answer to a request.
 #[derive(Clone, Copy, Debug)]
 enum Asker {
-    Client(Ticket),
+    Client(RequestContext),
     /// Another shard of this node, which knows the request by this number.
     Shard {
         shard: ShardId,
@@ -72,10 +72,14 @@ enum Asker {
 
 impl Admin<'_> {
     /// Answers a DescribeQuorum request, either at once or when other shards have replied.
-    pub(crate) fn describe_quorum(&mut self, ticket: Ticket, request: &DescribeQuorumRequest) {
+    pub(crate) fn describe_quorum(
+        &mut self,
+        request_context: RequestContext,
+        request: &DescribeQuorumRequest,
+    ) {
         if let Err(code) = self.rights().cluster() {
             let response = DescribeQuorumResponse::default().with_error_code(code.code());
-            return self.connections.respond(ticket, &response);
+            return self.connections.respond(request_context, &response);
         }
         let mut named = BTreeSet::new();
         let topics = request.topics.iter().map(|asked| {
@@ -94,7 +98,7 @@ impl Admin<'_> {
                 .with_partitions(described.collect())
         });
         let topics = topics.collect();
-        self.complete_quorum(Asker::Client(ticket), topics, named);
+        self.complete_quorum(Asker::Client(request_context), topics, named);
     }
 
     /// Handles a question from another shard of this node about Raft groups that run on this shard.
@@ -133,8 +137,8 @@ impl Admin<'_> {
         if missing == 0 {
             return self.answer_quorum(asker, topics);
         }
-        if let Asker::Client(ticket) = asker {
-            self.connections.hold(ticket.id);
+        if let Asker::Client(request_context) = asker {
+            self.connections.hold(request_context.id);
         }
         self.requests.quorum.next += 1;
         self.requests.quorum.waiting.insert(request, QuorumRequest { asker, topics, missing });
@@ -180,8 +184,8 @@ impl Admin<'_> {
     }
 
     fn answer_quorum(&mut self, asker: Asker, topics: Vec<TopicData>) {
-        let ticket = match asker {
-            Asker::Client(ticket) => ticket,
+        let request_context = match asker {
+            Asker::Client(request_context) => request_context,
             Asker::Shard { shard: to, request } => {
                 let told = topics.into_iter().flat_map(|topic| topic.partitions).collect();
                 let message = ShardMessage::Quorum { request, told };
@@ -189,11 +193,11 @@ impl Admin<'_> {
             }
         };
         let mut response = DescribeQuorumResponse::default();
-        if ticket.version() >= NODES_FROM {
-            let listener = self.connections.listener(ticket.connection());
+        if request_context.version() >= NODES_FROM {
+            let listener = self.connections.listener(request_context.connection());
             response.nodes = self.nodes_of(&topics, listener);
         }
-        self.connections.respond(ticket, &response.with_topics(topics));
+        self.connections.respond(request_context, &response.with_topics(topics));
     }
 
     /// The groups that a request asks for. Each is described only once, so that a small request
@@ -244,7 +248,7 @@ impl Admin<'_> {
         let Some(id) = self.group_of(number).filter(|_| is_led_elsewhere) else {
             return described;
         };
-        let held = self.groups.get(id).filter(|group| !group.is_filling());
+        let held = self.groups.get(id).filter(|group| !group.is_installing());
         let members = held.map(|group| group.log.replica.group_members());
         let (voters, learners) = match members.or(self.cluster.members_of(id)) {
             Some(members) => (&members.voters[..], &members.learners[..]),

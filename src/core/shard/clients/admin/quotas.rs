@@ -13,7 +13,7 @@ use crate::metadata::access::quota::{
     ENTITY_TYPES, Entity, Name, QuotaKey, Rate, canonical_address,
 };
 use crate::metadata::{CatalogError, Command, TrashChange};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{
     Admin, Refusal, Response, each_once, named_twice, split, text, within_limit,
 };
@@ -33,7 +33,7 @@ impl Admin<'_> {
     /// Answers a DescribeClientQuotas request.
     pub(crate) fn describe_quotas(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &DescribeClientQuotasRequest,
     ) {
         let response = DescribeClientQuotasResponse::default().with_error_message(None);
@@ -55,11 +55,15 @@ impl Admin<'_> {
                 response.with_error_code(code.code()).with_error_message(Some(text(&why)))
             }
         };
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// Handles an AlterClientQuotas request. Each entity is one command.
-    pub(crate) fn alter_quotas(&mut self, ticket: Ticket, request: &AlterClientQuotasRequest) {
+    pub(crate) fn alter_quotas(
+        &mut self,
+        request_context: RequestContext,
+        request: &AlterClientQuotasRequest,
+    ) {
         let count = request.entries.len();
         let allowed = self.allowed(self.rights().cluster()).and(within_limit(count));
         let entries = each_once(&request.entries, |entry| {
@@ -91,7 +95,13 @@ impl Admin<'_> {
             );
         }
         let response = Response::AlterQuotas(response);
-        self.run(ticket, self.config_deadline(), response, commands, request.validate_only);
+        self.run(
+            request_context,
+            self.config_deadline(),
+            response,
+            commands,
+            request.validate_only,
+        );
     }
 
     /// Charges the partitions that a valid command creates or deletes to the client's quota. If the

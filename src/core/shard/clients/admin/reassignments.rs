@@ -21,7 +21,7 @@ use kafka_protocol::messages::{
 use crate::metadata::{
     Assignment, Command, Move, MoveChange, PartitionPlacement, Proposed, Target, Topic,
 };
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::describe::broker_ids;
 use crate::shard::clients::admin::{Admin, Refusal, Response, split, text};
 use crate::shard::clients::fetch::place;
@@ -54,7 +54,7 @@ impl Admin<'_> {
     /// log of its source.
     pub(crate) fn list_reassignments(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &ListPartitionReassignmentsRequest,
         progress: impl Fn(&Move, &Log) -> Option<Progress>,
     ) {
@@ -86,7 +86,7 @@ impl Admin<'_> {
             let topic = OngoingTopicReassignment::default().with_name(TopicName(text(name)));
             topic.with_partitions(partitions)
         }));
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     fn moving(
@@ -173,7 +173,7 @@ impl Admin<'_> {
     /// Handles an AlterPartitionReassignments request. It is answered once the moves have begun.
     pub(crate) fn reassign(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &AlterPartitionReassignmentsRequest,
     ) {
         let denied = self.rights().cluster().err();
@@ -202,7 +202,7 @@ impl Admin<'_> {
             .with_error_message(denied.map(|code| text(&self.rights().message(code))));
         let deadline = self.deadline_after(request.timeout_ms);
         let commands = in_order_of_shards(commands);
-        self.run_parts(ticket, deadline, Response::Reassign(response), commands, false);
+        self.run_parts(request_context, deadline, Response::Reassign(response), commands, false);
     }
 
     /// The change that one partition of a request asks for. `None` if the partition already has the

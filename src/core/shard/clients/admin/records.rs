@@ -8,7 +8,7 @@ use kafka_protocol::messages::delete_records_response::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-use crate::shard::boundary::request_ids::{LogStartRequest, Ticket};
+use crate::shard::boundary::request_ids::{LogStartRequest, RequestContext};
 use crate::shard::clients::admin::{Admin, Response, each_once, named_twice};
 use crate::shard::clients::fetch::place;
 use crate::shard::log::entry::ControlItem;
@@ -27,7 +27,11 @@ const OWN_TIME: Duration = Duration::from_secs(5);
 
 impl Admin<'_> {
     /// Handles a DeleteRecords request.
-    pub fn delete_records(&mut self, ticket: Ticket, request: DeleteRecordsRequest) {
+    pub fn delete_records(
+        &mut self,
+        request_context: RequestContext,
+        request: DeleteRecordsRequest,
+    ) {
         let mut moves: Vec<(usize, RaftGroupId, PartitionKey, Offset)> = Vec::new();
         let mut part = 0;
         let mut topics = Vec::new();
@@ -71,7 +75,7 @@ impl Admin<'_> {
         }
         let requests = &mut *self.requests;
         let missing = moves.len();
-        let id = requests.begin(ticket, deadline, response, missing, self.connections);
+        let id = requests.begin(request_context, deadline, response, missing, self.connections);
         for (part, group, key, offset) in moves {
             let group = self.groups.get_mut(group).expect("it was just seen");
             let request = Some(LogStartRequest { request: id, part });

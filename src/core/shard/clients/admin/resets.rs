@@ -12,7 +12,7 @@ use kafka_protocol::messages::AlterConfigsResponse;
 
 use crate::metadata::resets::Risk;
 use crate::metadata::{Command, Topic};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::losses::{Finding, Purpose, Questions, Subject};
 use crate::shard::clients::admin::{Admin, Response, text};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -21,7 +21,7 @@ use hutong_protocol::security::audit::AuditEvent;
 /// An AlterConfigs request, with a command for each resource that isn't refused.
 #[derive(Debug)]
 pub(super) struct Replacement {
-    ticket: Ticket,
+    request_context: RequestContext,
     response: AlterConfigsResponse,
     commands: Vec<Option<Command>>,
     validate_only: bool,
@@ -34,13 +34,14 @@ impl Admin<'_> {
     /// the settings that they don't name.
     pub(super) fn run_if_harmless(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         response: AlterConfigsResponse,
         commands: Vec<Option<Command>>,
         validate_only: bool,
     ) {
         let author = self.control.changes.author.clone();
-        let mut waiting = Replacement { ticket, response, commands, validate_only, author };
+        let mut waiting =
+            Replacement { request_context, response, commands, validate_only, author };
         let mut questions = Questions::new();
         for part in 0..waiting.commands.len() {
             let Some(command) = &waiting.commands[part] else { continue };
@@ -66,7 +67,7 @@ impl Admin<'_> {
                 }
             }
         }
-        self.connections.hold(ticket.id);
+        self.connections.hold(request_context.id);
         self.inquire(questions, Purpose::Resets(waiting));
     }
 
@@ -87,10 +88,10 @@ impl Admin<'_> {
                 None => waiting.commands[part] = None,
             }
         }
-        let Replacement { ticket, response, commands, validate_only, author } = waiting;
+        let Replacement { request_context, response, commands, validate_only, author } = waiting;
         let other = std::mem::replace(&mut self.control.changes.author, author);
         let response = Response::AlterConfigs(response);
-        self.run(ticket, self.config_deadline(), response, commands, validate_only);
+        self.run(request_context, self.config_deadline(), response, commands, validate_only);
         self.control.changes.author = other;
     }
 

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use crate::metadata::{Command, ShareChange, StartOffset, Topic};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{Admin, Refusal, Response, split};
 use crate::shard::clients::fetch::place;
 use crate::shard::clients::shares::check_empty;
@@ -24,7 +24,7 @@ impl Admin<'_> {
     /// Handles an AlterShareGroupOffsets request. It creates a group that doesn't exist.
     pub(crate) fn alter_share_offsets(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &AlterShareGroupOffsetsRequest,
     ) {
         let (mut response, mut starts) = (AlterShareGroupOffsetsResponse::default(), Vec::new());
@@ -72,7 +72,7 @@ impl Admin<'_> {
         let response = response.with_error_code(code.code()).with_error_message(message);
         command.iter().for_each(|command| self.note_queue_starts(command));
         self.run(
-            ticket,
+            request_context,
             self.config_deadline(),
             Response::AlterShareOffsets(response),
             vec![command],
@@ -83,7 +83,7 @@ impl Admin<'_> {
     /// Handles a DeleteShareGroupOffsets request.
     pub(crate) fn delete_share_offsets(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &DeleteShareGroupOffsetsRequest,
     ) {
         let (mut response, mut topics) = (DeleteShareGroupOffsetsResponse::default(), Vec::new());
@@ -107,7 +107,7 @@ impl Admin<'_> {
         let response = response.with_error_code(code.code()).with_error_message(message);
         command.iter().for_each(|command| self.note_queue_starts(command));
         self.run(
-            ticket,
+            request_context,
             self.config_deadline(),
             Response::DeleteShareOffsets(response),
             vec![command],

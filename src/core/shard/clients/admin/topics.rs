@@ -21,7 +21,7 @@ use crate::metadata::{
     Applied, Asked, CatalogError, Command, ForAllTopics, TopicConfig, TrashChange,
 };
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::configs::{no_value, source_number};
 use crate::shard::clients::admin::{
     Admin, NAMED_TWICE, Refusal, Response, each_once, named_twice, outcome, text,
@@ -39,7 +39,7 @@ const DELETE_BY_ID_FROM: i16 = 6;
 
 impl Admin<'_> {
     /// Handles a CreateTopics request.
-    pub fn create_topics(&mut self, ticket: Ticket, request: CreateTopicsRequest) {
+    pub fn create_topics(&mut self, request_context: RequestContext, request: CreateTopicsRequest) {
         let mut results = Vec::new();
         let mut commands = Vec::new();
         for (topic, again) in each_once(&request.topics, |topic| topic.name.as_str()) {
@@ -64,7 +64,7 @@ impl Admin<'_> {
                     let all = self.control.catalog.for_all_topics();
                     describe_created(&mut result, &command, copies as i16, all);
                     let rights = self.rights().for_api(ApiKey::DescribeConfigs);
-                    if ticket.version() >= CREATED_SETTINGS_FROM
+                    if request_context.version() >= CREATED_SETTINGS_FROM
                         && !rights.has(ResourceKind::Topic, &topic.name)
                     {
                         result.configs = Some(Vec::new());
@@ -90,7 +90,7 @@ impl Admin<'_> {
         let response = CreateTopicsResponse::default().with_topics(results);
         let response = Response::CreateTopics(response);
         let deadline = self.deadline_after(request.timeout_ms);
-        self.run(ticket, deadline, response, commands, request.validate_only);
+        self.run(request_context, deadline, response, commands, request.validate_only);
     }
 
     /// Checks that the client of a CreateTopics request may give a topic this name.
@@ -249,14 +249,16 @@ impl Admin<'_> {
     }
 
     /// Handles a DeleteTopics request.
-    pub fn delete_topics(&mut self, ticket: Ticket, request: DeleteTopicsRequest) {
+    pub fn delete_topics(&mut self, request_context: RequestContext, request: DeleteTopicsRequest) {
         let deletion = Deletion::of(&request);
         if deletion == Some(Deletion::Purge) {
-            return self.purge_topics(ticket, &request);
+            return self.purge_topics(request_context, &request);
         }
         let has_trash = self.control.catalog.level() >= FeatureLevel::TRASH;
         let by_name = |name: &TopicName| (Some(name.clone()), TopicId(*Uuid::nil().as_bytes()));
-        let wanted: Vec<(Option<TopicName>, TopicId)> = if ticket.version() >= DELETE_BY_ID_FROM {
+        let wanted: Vec<(Option<TopicName>, TopicId)> = if request_context.version()
+            >= DELETE_BY_ID_FROM
+        {
             let states = request.topics.iter();
             states.map(|state| (state.name.clone(), TopicId(*state.topic_id.as_bytes()))).collect()
         } else {
@@ -314,11 +316,15 @@ impl Admin<'_> {
         let response = DeleteTopicsResponse::default().with_responses(results);
         let response = Response::DeleteTopics(response);
         let deadline = self.deadline_after(request.timeout_ms);
-        self.run(ticket, deadline, response, commands, false);
+        self.run(request_context, deadline, response, commands, false);
     }
 
     /// Handles a CreatePartitions request.
-    pub fn create_partitions(&mut self, ticket: Ticket, request: CreatePartitionsRequest) {
+    pub fn create_partitions(
+        &mut self,
+        request_context: RequestContext,
+        request: CreatePartitionsRequest,
+    ) {
         let mut results = Vec::new();
         let mut commands = Vec::new();
         for (wanted, again) in each_once(&request.topics, |topic| topic.name.as_str()) {
@@ -353,7 +359,7 @@ impl Admin<'_> {
         let response = CreatePartitionsResponse::default().with_results(results);
         let response = Response::CreatePartitions(response);
         let deadline = self.deadline_after(request.timeout_ms);
-        self.run(ticket, deadline, response, commands, request.validate_only);
+        self.run(request_context, deadline, response, commands, request.validate_only);
     }
 }
 

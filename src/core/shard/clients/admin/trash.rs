@@ -11,7 +11,7 @@ use kafka_protocol::messages::{ApiKey, DeleteTopicsRequest, DeleteTopicsResponse
 use uuid::Uuid;
 
 use crate::metadata::{CatalogError, Command, DecodeError, Restoration, TrashChange, Trashed};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{
     Admin, Refusal, Response, each_once, error_code, named_twice, split, text,
 };
@@ -89,7 +89,11 @@ impl Admin<'_> {
     }
 
     /// Handles a DeleteTopics request that names topics in the trash.
-    pub(super) fn purge_topics(&mut self, ticket: Ticket, request: &DeleteTopicsRequest) {
+    pub(super) fn purge_topics(
+        &mut self,
+        request_context: RequestContext,
+        request: &DeleteTopicsRequest,
+    ) {
         let (mut results, mut commands) = (Vec::new(), Vec::new());
         for (asked, again) in each_once(&request.topics, |asked| asked.topic_id) {
             let id = TopicId(*asked.topic_id.as_bytes());
@@ -108,7 +112,7 @@ impl Admin<'_> {
         }
         let response = DeleteTopicsResponse::default().with_responses(results);
         let deadline = self.deadline_after(request.timeout_ms);
-        self.run(ticket, deadline, Response::DeleteTopics(response), commands, false);
+        self.run(request_context, deadline, Response::DeleteTopics(response), commands, false);
     }
 
     /// A topic in the trash, if the client may restore or purge it.

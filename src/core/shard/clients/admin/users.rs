@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 
 use crate::metadata::Command;
 use crate::metadata::access::{AccessChange, UserChange};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{
     Admin, Refusal, Response, each_once, split, text, within_limit,
 };
@@ -29,13 +29,13 @@ impl Admin<'_> {
     /// Answers a DescribeUserScramCredentials request. The response has no salts and no keys.
     pub(crate) fn describe_users(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &DescribeUserScramCredentialsRequest,
     ) {
         let mut response = DescribeUserScramCredentialsResponse::default().with_error_message(None);
         if let Err((code, why)) = self.allowed(self.rights().cluster()) {
             (response.error_code, response.error_message) = (code.code(), Some(text(&why)));
-            return self.connections.respond(ticket, &response);
+            return self.connections.respond(request_context, &response);
         }
         let users = &self.control.catalog.access().users;
         let names = match request.users.as_deref().unwrap_or_default() {
@@ -59,13 +59,13 @@ impl Admin<'_> {
             result.with_error_code(code.code()).with_error_message(Some(text(why)))
         });
         response.results = results.collect();
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// Handles an AlterUserScramCredentials request. Each user is one command.
     pub(crate) fn alter_users(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &AlterUserScramCredentialsRequest,
     ) {
         let mut users = BTreeMap::<_, Asked<'_>>::new();
@@ -91,7 +91,7 @@ impl Admin<'_> {
             );
         }
         let response = Response::AlterUsers(response);
-        self.run(ticket, self.config_deadline(), response, commands, false);
+        self.run(request_context, self.config_deadline(), response, commands, false);
     }
 
     fn user_command(&mut self, name: &str, (delete, set): Asked<'_>) -> Result<Command, Refusal> {

@@ -9,7 +9,7 @@ use slab::Slab;
 
 use super::flows::{Flow, Flows, Tally};
 use super::{Connections, NO_CONNECTION};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::client_fields::Identity;
 use hutong_protocol::limits::{
     CLIENT_ID_BYTES_MAX, CLIENT_LIBRARY_BYTES_MAX, CLIENT_RATE_PERIOD, DEPARTED_CLIENT_TIME,
@@ -86,8 +86,8 @@ impl Activity {
     }
 
     #[cold]
-    fn take_client_id(&mut self, ticket: Ticket, frame: &[u8]) {
-        let id = ticket.header.client_id(frame).unwrap_or_default();
+    fn take_client_id(&mut self, request_context: RequestContext, frame: &[u8]) {
+        let id = request_context.header.client_id(frame).unwrap_or_default();
         cut(id, CLIENT_ID_BYTES_MAX).clone_into(&mut self.identity.client_id);
     }
 }
@@ -131,9 +131,9 @@ impl Connections {
     /// Notes the client id of a request. To save time, that is only done for a connection's first
     /// request, its first fetch, and its first write to each topic.
     #[cold]
-    pub(crate) fn note_client_id(&mut self, ticket: Ticket, frame: &[u8]) {
-        if let Some(connection) = self.find(ticket.connection()) {
-            connection.activity.take_client_id(ticket, frame);
+    pub(crate) fn note_client_id(&mut self, request_context: RequestContext, frame: &[u8]) {
+        if let Some(connection) = self.find(request_context.connection()) {
+            connection.activity.take_client_id(request_context, frame);
         }
     }
 
@@ -141,11 +141,11 @@ impl Connections {
     /// can't wait for the response, since the request's frame is gone by the time the disk has been
     /// read.
     #[inline]
-    pub(crate) fn note_reader(&mut self, ticket: Ticket, frame: &[u8]) {
-        if let Some(connection) = self.find(ticket.connection())
+    pub(crate) fn note_reader(&mut self, request_context: RequestContext, frame: &[u8]) {
+        if let Some(connection) = self.find(request_context.connection())
             && !std::mem::replace(&mut connection.activity.has_fetched, true)
         {
-            connection.activity.take_client_id(ticket, frame);
+            connection.activity.take_client_id(request_context, frame);
         }
     }
 

@@ -21,7 +21,7 @@ use rustc_hash::FxHashMap;
 use slab::Slab;
 
 use crate::shard::boundary::output::{Output, ResponseSlice};
-use crate::shard::boundary::request_ids::{RequestId, Ticket};
+use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::counters::{Traffic, durations};
 use hutong_protocol::kafka::api::{
     FETCH_INDEX, PRODUCE_INDEX, SASL_AUTHENTICATE_INDEX, api_index, encode_response,
@@ -463,7 +463,7 @@ impl Connections {
     /// connection is closed then, so that the client doesn't wait for a response.
     pub fn respond<M: Encodable + HeaderVersion + ErrorCodes>(
         &mut self,
-        Ticket { id: request_id, header }: Ticket,
+        RequestContext { id: request_id, header }: RequestContext,
         response: &M,
     ) {
         let mut bytes = Vec::new();

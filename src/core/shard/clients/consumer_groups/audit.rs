@@ -12,7 +12,7 @@ use kafka_protocol::messages::OffsetCommitRequest;
 use super::{Coordination, group_of};
 use crate::coordinator::CommittedOffset;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::access::audit::listed_offsets;
 use hutong_protocol::kafka::admin_fields::RESET_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -39,10 +39,11 @@ impl Audited {
     #[inline]
     pub fn take(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         failure: Option<ErrorCode>,
     ) -> impl Iterator<Item = Output> + use<> {
-        let events = self.waiting.remove(&(ticket.connection(), ticket.id.sequence));
+        let events =
+            self.waiting.remove(&(request_context.connection(), request_context.id.sequence));
         events.into_iter().flatten().map(move |event| {
             let failure = failure.map(|code| match code {
                 ErrorCode::NOT_COORDINATOR => {
@@ -60,7 +61,7 @@ impl Coordination<'_> {
     /// offsets.
     pub(super) fn audit_commit(
         &mut self,
-        (ticket, raft_group): (Ticket, RaftGroupId),
+        (request_context, raft_group): (RequestContext, RaftGroupId),
         request: &OffsetCommitRequest,
         new: &[(FirstKey, CommittedOffset)],
     ) {
@@ -75,7 +76,8 @@ impl Coordination<'_> {
         if committers.len() >= COMMITTERS_MAX {
             committers.clear();
         }
-        let last = committers.insert((ticket.connection(), id.to_owned()), self.now.wallclock.0);
+        let last =
+            committers.insert((request_context.connection(), id.to_owned()), self.now.wallclock.0);
         let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.group(id);
         let pairs = new.iter().filter_map(|(key, new)| Some((stored?.offsets.get(key)?, new)));
         let mut changed = pairs.filter(|(old, new)| old.offset != new.offset);
@@ -90,7 +92,7 @@ impl Coordination<'_> {
         let new =
             self.listed_offsets("new offsets", new.iter().map(|(key, new)| (*key, new.offset)));
         let action = format!("{verb} the offsets of group {id}{new}");
-        self.audit_change((ticket, raft_group), action, id, Some(&keys));
+        self.audit_change((request_context, raft_group), action, id, Some(&keys));
     }
 
     /// Prepares the audit event for a change of a consumer group, which is logged when the request
@@ -98,7 +100,7 @@ impl Coordination<'_> {
     /// all.
     pub(super) fn audit_change(
         &mut self,
-        (ticket, raft_group): (Ticket, RaftGroupId),
+        (request_context, raft_group): (RequestContext, RaftGroupId),
         action: String,
         id: &str,
         keys: Option<&[FirstKey]>,
@@ -109,7 +111,11 @@ impl Coordination<'_> {
         let old = keys.map_or_else(all, <[_]>::to_vec).into_iter();
         let old = old.filter_map(|key| Some((key, stored?.offsets.get(&key)?.offset)));
         let action = action + &self.listed_offsets("old offsets", old);
-        let waiting = self.state.audited.waiting.entry((ticket.connection(), ticket.id.sequence));
+        let waiting = self
+            .state
+            .audited
+            .waiting
+            .entry((request_context.connection(), request_context.id.sequence));
         waiting.or_default().push(AuditEvent { action, ..author.clone() });
     }
 

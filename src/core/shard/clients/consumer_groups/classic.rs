@@ -11,7 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{Coordination, Reply, code_of, code_of_result, millis};
 use crate::coordinator::classic::{Caller, Fault, Join, Joined, MemberRef, Sync, Synced};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{
     CLASSIC_PROTOCOLS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MEMBER_STRING_BYTES_MAX,
@@ -37,7 +37,7 @@ impl Coordination<'_> {
     /// Handles a JoinGroup request.
     pub(crate) fn join_group(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         client_id: &str,
         request: JoinGroupRequest,
     ) {
@@ -55,20 +55,20 @@ impl Coordination<'_> {
                 if code == ErrorCode::GROUP_ID_NOT_FOUND {
                     code = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
                 }
-                let response = join_refused(ticket.version(), code, request.member_id);
-                return self.connections.respond(ticket, &response);
+                let response = join_refused(request_context.version(), code, request.member_id);
+                return self.connections.respond(request_context, &response);
             }
         };
-        self.connections.hold(ticket.id);
-        let caller = self.wait(ticket, Reply::Join, vec![raft_group]);
-        let join = self.word_join(caller, ticket, client_id, request);
+        self.connections.hold(request_context.id);
+        let caller = self.wait(request_context, Reply::Join, vec![raft_group]);
+        let join = self.word_join(caller, request_context, client_id, request);
         self.with_env(raft_group, |coordinator, context, env| coordinator.join(context, env, join));
     }
 
     fn word_join(
         &mut self,
         caller: Caller,
-        ticket: Ticket,
+        request_context: RequestContext,
         client_id: &str,
         request: JoinGroupRequest,
     ) -> Join {
@@ -78,7 +78,7 @@ impl Coordination<'_> {
         let name = cut(name, MEMBER_STRING_BYTES_MAX - ID_SUFFIX_BYTES);
         let new_member_id = format!("{name}-{random}");
         let session_timeout = millis(request.session_timeout_ms);
-        let own_timeout = ticket.version() >= REBALANCE_TIMEOUT_FROM;
+        let own_timeout = request_context.version() >= REBALANCE_TIMEOUT_FROM;
         let protocols = request.protocols.iter();
         Join {
             caller,
@@ -86,7 +86,7 @@ impl Coordination<'_> {
             member_id: request.member_id.to_string(),
             instance_id,
             client_id: cut(client_id, MEMBER_STRING_BYTES_MAX).to_owned(),
-            client_host: self.connections.host(ticket.connection()).to_string(),
+            client_host: self.connections.host(request_context.connection()).to_string(),
             session_timeout,
             rebalance_timeout: if own_timeout {
                 millis(request.rebalance_timeout_ms)
@@ -99,28 +99,33 @@ impl Coordination<'_> {
             protocols: protocols
                 .map(|p| (p.name.to_string(), Bytes::copy_from_slice(&p.metadata)))
                 .collect(),
-            takes_id_first: ticket.version() >= JOIN_ID_FIRST_FROM,
-            skips_assignment: ticket.version() >= SKIP_ASSIGNMENT_FROM,
+            takes_id_first: request_context.version() >= JOIN_ID_FIRST_FROM,
+            skips_assignment: request_context.version() >= SKIP_ASSIGNMENT_FROM,
             new_member_id,
         }
     }
 
     /// Handles a SyncGroup request.
-    pub(crate) fn sync_group(&mut self, ticket: Ticket, request: SyncGroupRequest) {
+    pub(crate) fn sync_group(
+        &mut self,
+        request_context: RequestContext,
+        request: SyncGroupRequest,
+    ) {
         let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
         let raft_group = match self.route_named(&request.group_id) {
             // Kafka also checks the protocol's name and type before anything else.
-            _ if ticket.version() >= SYNC_PROTOCOL_FROM && !names_protocol => {
+            _ if request_context.version() >= SYNC_PROTOCOL_FROM && !names_protocol => {
                 Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)
             }
             routed => routed.and_then(|_| self.route_recorded(&request.group_id)),
         };
         let raft_group = match raft_group {
             Ok(raft_group) => raft_group,
-            Err(code) => return self.connections.respond(ticket, &sync_refused(code)),
+            Err(code) => return self.connections.respond(request_context, &sync_refused(code)),
         };
-        self.connections.hold(ticket.id);
-        let caller = self.wait(ticket, Reply::Sync(request.group_id.clone()), vec![raft_group]);
+        self.connections.hold(request_context.id);
+        let caller =
+            self.wait(request_context, Reply::Sync(request.group_id.clone()), vec![raft_group]);
         let assignments = request.assignments.iter();
         let sync = Sync {
             caller,
@@ -142,7 +147,7 @@ impl Coordination<'_> {
     }
 
     /// Answers a Heartbeat request.
-    pub fn heartbeat(&mut self, ticket: Ticket, request: &HeartbeatRequest) {
+    pub fn heartbeat(&mut self, request_context: RequestContext, request: &HeartbeatRequest) {
         let code = match self.route_named(&request.group_id) {
             Ok(raft_group) => {
                 let member = MemberRef {
@@ -159,20 +164,24 @@ impl Coordination<'_> {
             Err(code) => code,
         };
         let response = HeartbeatResponse::default().with_error_code(code.code());
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// Handles a LeaveGroup request.
-    pub(crate) fn leave_group(&mut self, ticket: Ticket, request: &LeaveGroupRequest) {
+    pub(crate) fn leave_group(
+        &mut self,
+        request_context: RequestContext,
+        request: &LeaveGroupRequest,
+    ) {
         let raft_group = match self.route_named(&request.group_id) {
             Ok(raft_group) => raft_group,
             Err(code) => {
                 let response = LeaveGroupResponse::default().with_error_code(code.code());
-                return self.connections.respond(ticket, &response);
+                return self.connections.respond(request_context, &response);
             }
         };
         let mut response = LeaveGroupResponse::default();
-        let leaving: Vec<(&str, Option<&str>)> = if ticket.version() < MANY_LEAVE_FROM {
+        let leaving: Vec<(&str, Option<&str>)> = if request_context.version() < MANY_LEAVE_FROM {
             vec![(request.member_id.as_str(), None)]
         } else {
             let told = request.members.iter().map(|member| {
@@ -184,8 +193,8 @@ impl Coordination<'_> {
             let all = request.members.iter();
             all.map(|m| (m.member_id.as_str(), m.group_instance_id.as_deref())).collect()
         };
-        self.connections.hold(ticket.id);
-        let caller = self.wait(ticket, Reply::Leave(response), vec![raft_group]);
+        self.connections.hold(request_context.id);
+        let caller = self.wait(request_context, Reply::Leave(response), vec![raft_group]);
         self.with_env(raft_group, |coordinator, context, env| {
             coordinator.leave(context, env, caller, &request.group_id, &leaving);
         });

@@ -18,7 +18,7 @@ use crate::coordinator::modern::{
     DescribedMember, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, Partitions,
     TopicPartition,
 };
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId};
 
@@ -33,7 +33,7 @@ impl Coordination<'_> {
     /// Handles a ConsumerGroupHeartbeat request.
     pub(crate) fn consumer_heartbeat(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         client_id: &str,
         request: &ConsumerGroupHeartbeatRequest,
     ) {
@@ -48,19 +48,22 @@ impl Coordination<'_> {
         });
         let raft_group = match raft_group {
             Ok(raft_group) => raft_group,
-            Err(code) => return self.connections.respond(ticket, &refused(code, None)),
+            Err(code) => return self.connections.respond(request_context, &refused(code, None)),
         };
         let drawn;
         let mut member_id = request.member_id.as_str();
-        if member_id.is_empty() && joins && ticket.version() < OWN_ID_FROM {
+        if member_id.is_empty() && joins && request_context.version() < OWN_ID_FROM {
             drawn = Uuid::from_bytes(self.random.uuid()).to_string();
             member_id = &drawn;
         }
-        let host = self.connections.host(ticket.connection());
+        let host = self.connections.host(request_context.connection());
         let beat = word_heartbeat(member_id, client_id, &host, request);
-        self.connections.hold(ticket.id);
-        let caller =
-            self.wait(ticket, Reply::Heartbeat(request.group_id.clone()), vec![raft_group]);
+        self.connections.hold(request_context.id);
+        let caller = self.wait(
+            request_context,
+            Reply::Heartbeat(request.group_id.clone()),
+            vec![raft_group],
+        );
         // Use the settings that this consumer group overrides. Only this request depends on such
         // settings, so the others use the broker's.
         let settings =
@@ -74,7 +77,7 @@ impl Coordination<'_> {
     /// Answers a ConsumerGroupDescribe request from the recorded state.
     pub(crate) fn describe_consumer_groups(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &ConsumerGroupDescribeRequest,
     ) {
         let wants_operations = request.include_authorized_operations;
@@ -83,12 +86,14 @@ impl Coordination<'_> {
                 .with_group_id(id.clone())
                 .with_authorized_operations(self.operations_on(id, wants_operations));
             match self.route_named(id) {
-                Ok(raft_group) => self.describe_consumer(ticket.version(), raft_group, described),
+                Ok(raft_group) => {
+                    self.describe_consumer(request_context.version(), raft_group, described)
+                }
                 Err(code) => described.with_error_code(code.code()),
             }
         });
         let response = ConsumerGroupDescribeResponse::default().with_groups(groups.collect());
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     fn describe_consumer(

@@ -18,7 +18,7 @@ use crate::coordinator::{LiveGroup, Members, StoredGroup};
 use crate::metadata::{Command, ShareChange};
 use crate::replicated::Caller;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::shares::{check_empty, is_share_group};
@@ -40,7 +40,11 @@ const DEAD: &str = "Dead";
 
 impl Coordination<'_> {
     /// Answers a DescribeGroups request.
-    pub(crate) fn describe_groups(&mut self, ticket: Ticket, request: &DescribeGroupsRequest) {
+    pub(crate) fn describe_groups(
+        &mut self,
+        request_context: RequestContext,
+        request: &DescribeGroupsRequest,
+    ) {
         let wants_operations = request.include_authorized_operations;
         let groups = request.groups.iter().map(|id| {
             let described = DescribedGroup::default()
@@ -48,12 +52,12 @@ impl Coordination<'_> {
                 .with_authorized_operations(self.operations_on(id, wants_operations));
             // An empty group id is accepted, too, because old simple consumers use it.
             match self.route(id) {
-                Ok(raft_group) => self.describe(ticket.version(), raft_group, described),
+                Ok(raft_group) => self.describe(request_context.version(), raft_group, described),
                 Err(code) => described.with_error_code(code.code()),
             }
         });
         let response = DescribeGroupsResponse::default().with_groups(groups.collect());
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     fn describe(
@@ -86,7 +90,11 @@ impl Coordination<'_> {
     }
 
     /// Answers a ListGroups request with the groups that this shard coordinates.
-    pub(crate) fn list_groups(&mut self, ticket: Ticket, request: &ListGroupsRequest) {
+    pub(crate) fn list_groups(
+        &mut self,
+        request_context: RequestContext,
+        request: &ListGroupsRequest,
+    ) {
         let passes = |filter: &[StrBytes], value: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
         };
@@ -97,7 +105,7 @@ impl Coordination<'_> {
                 // list would look complete although it isn't.
                 let code = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.code();
                 let response = ListGroupsResponse::default().with_error_code(code);
-                return self.connections.respond(ticket, &response);
+                return self.connections.respond(request_context, &response);
             }
             let listed = self.listed(group.log.id).into_iter();
             groups.extend(
@@ -109,10 +117,10 @@ impl Coordination<'_> {
                         let mut listed = ListedGroup::default()
                             .with_group_id(ConsumerGroupId(text(id)))
                             .with_protocol_type(text(told.protocol_type));
-                        if ticket.version() >= STATES_FROM {
+                        if request_context.version() >= STATES_FROM {
                             listed.group_state = StrBytes::from_static_str(told.state);
                         }
-                        if ticket.version() >= TYPES_FROM {
+                        if request_context.version() >= TYPES_FROM {
                             listed.group_type = StrBytes::from_static_str(told.group_type);
                         }
                         listed
@@ -120,7 +128,7 @@ impl Coordination<'_> {
             );
         }
         let response = ListGroupsResponse::default().with_groups(groups);
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// The consumer groups and share groups of one coordinator.
@@ -156,16 +164,16 @@ impl Coordination<'_> {
     /// Handles a DeleteGroups request. Returns the commands that delete share groups.
     pub(crate) fn delete_groups(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &DeleteGroupsRequest,
     ) -> Vec<(Command, CommandWaiter)> {
         // Clients discard a response that has two entries for one group.
         let mut named = BTreeSet::new();
         let mut request = request.clone();
         request.groups_names.retain(|id| named.insert(id.clone()));
-        self.connections.hold(ticket.id);
+        self.connections.hold(request_context.id);
         let reply = Reply::DeleteGroups(DeleteGroupsResponse::default());
-        let caller = self.wait(ticket, reply, Vec::new());
+        let caller = self.wait(request_context, reply, Vec::new());
         let mut missing = Vec::new();
         let (mut results, mut commands) = (Vec::new(), Vec::new());
         for (part, id) in request.groups_names.iter().enumerate() {
@@ -188,7 +196,7 @@ impl Coordination<'_> {
                 });
                 delete.map_err(code_of)?;
                 let action = format!("delete group {}", id.as_str());
-                self.audit_change((ticket, raft_group), action, id, None);
+                self.audit_change((request_context, raft_group), action, id, None);
                 missing.push(raft_group);
                 Ok(())
             });
@@ -202,7 +210,7 @@ impl Coordination<'_> {
         let response = DeleteGroupsResponse::default().with_results(results);
         if missing.is_empty() {
             self.state.waitlist.requests.remove(&caller);
-            self.connections.respond(ticket, &response);
+            self.connections.respond(request_context, &response);
         } else if let Some(waiting) = self.state.waitlist.requests.get_mut(&caller) {
             (waiting.missing, waiting.reply) = (missing, Reply::DeleteGroups(response));
         }
@@ -226,8 +234,8 @@ impl ConsumerGroups {
             response.results[part].error_code = ErrorCode::COORDINATOR_NOT_AVAILABLE.code();
         }
         if waiting.missing.is_empty() {
-            outputs.extend(self.audited.take(waiting.ticket, None));
-            connections.respond(waiting.ticket, response);
+            outputs.extend(self.audited.take(waiting.request_context, None));
+            connections.respond(waiting.request_context, response);
             self.waitlist.requests.remove(&caller);
         }
     }

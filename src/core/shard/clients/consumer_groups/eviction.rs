@@ -72,7 +72,7 @@ impl Coordination<'_> {
         let is_crowded = count >= GROUPS_CROWDED;
         let count_kept = if is_crowded { GROUPS_KEPT } else { count };
         let bytes_kept = if bytes > bytes_max { bytes_max / 10 * 9 } else { bytes };
-        let old = self.gate.evidence(self.now).and_then(|evidence| evidence.ago(Some(IDLE_MS_MIN)));
+        let old = self.read_barrier.proof(self.now).and_then(|proof| proof.ago(Some(IDLE_MS_MIN)));
         let (mut records, mut last_used) = (Vec::new(), 0);
         for (since, id, group) in idle {
             let is_old = old.is_some_and(|old| since <= old);

@@ -19,7 +19,7 @@ use super::new_partitions::{assigned_among, new_partitions, reading};
 use super::{Coordination, code_of, group_of, text};
 use crate::coordinator::{CommittedOffset, StoredGroup};
 use crate::metadata::Topic;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::topic_id_requests::TOPIC_IDS_FROM;
@@ -41,28 +41,34 @@ struct Form {
 
 impl Coordination<'_> {
     /// Answers an OffsetFetch request from the recorded state, or lets it wait for log starts.
-    pub(super) fn answer_fetch(&mut self, ticket: Ticket, request: OffsetFetchRequest) {
+    pub(super) fn answer_fetch(
+        &mut self,
+        request_context: RequestContext,
+        request: OffsetFetchRequest,
+    ) {
         let mut starts = LogStarts::default();
-        let response = self.fetch_response(ticket, &request, &mut starts);
+        let response = self.fetch_response(request_context, &request, &mut starts);
         if starts.missing().next().is_some() {
-            return self.wait_for_starts(ticket, request, starts);
+            return self.wait_for_starts(request_context, request, starts);
         }
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// The response with the log starts that are known so far.
     pub(super) fn fetch_response(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &OffsetFetchRequest,
         starts: &mut LogStarts,
     ) -> OffsetFetchResponse {
         // The request may have waited, so the shard may be working for another client by now.
-        let own = self.rights.of(ticket.into());
+        let own = self.rights.of(request_context.into());
         let other = std::mem::replace(&mut self.rights, own);
-        let form =
-            Form { by_id: ticket.version() >= TOPIC_IDS_FROM, stable: request.require_stable };
-        let response = if ticket.version() >= MANY_GROUPS_FROM {
+        let form = Form {
+            by_id: request_context.version() >= TOPIC_IDS_FROM,
+            stable: request.require_stable,
+        };
+        let response = if request_context.version() >= MANY_GROUPS_FROM {
             let groups = request.groups.iter().map(|group| {
                 let answer =
                     OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
@@ -84,7 +90,7 @@ impl Coordination<'_> {
             });
             OffsetFetchResponse::default().with_groups(groups.collect())
         } else {
-            self.fetch_of_one(ticket.version(), form, request, starts)
+            self.fetch_of_one(request_context.version(), form, request, starts)
         };
         self.rights = other;
         response

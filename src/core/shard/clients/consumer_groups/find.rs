@@ -5,7 +5,7 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinator
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Coordination, text};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::ListenerId;
 
@@ -16,10 +16,14 @@ const TRANSACTION: i8 = 1;
 
 impl Coordination<'_> {
     /// Answers a FindCoordinator request. Every shard can do that.
-    pub fn find_coordinator(&mut self, ticket: Ticket, request: &FindCoordinatorRequest) {
-        let listener = self.connections.listener(ticket.connection());
+    pub fn find_coordinator(
+        &mut self,
+        request_context: RequestContext,
+        request: &FindCoordinatorRequest,
+    ) {
+        let listener = self.connections.listener(request_context.connection());
         let mut response = FindCoordinatorResponse::default();
-        if ticket.version() >= MANY_KEYS_FROM {
+        if request_context.version() >= MANY_KEYS_FROM {
             let keys = request.coordinator_keys.iter();
             let found = keys.map(|key| self.find(request.key_type, key, listener));
             response.coordinators = found.collect();
@@ -31,7 +35,7 @@ impl Coordination<'_> {
             response.host = found.host;
             response.port = found.port;
         }
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     fn find(&self, key_type: i8, key: &StrBytes, listener: ListenerId) -> Coordinator {

@@ -14,7 +14,7 @@ use kafka_protocol::messages::OffsetFetchRequest;
 use super::Coordination;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId, shard_of_group};
 use hutong_protocol::model::time::Time;
@@ -48,7 +48,7 @@ impl LogStarts {
 /// An OffsetFetch request that waits for log starts.
 #[derive(Debug)]
 pub(super) struct Question {
-    ticket: Ticket,
+    request_context: RequestContext,
     request: OffsetFetchRequest,
     starts: LogStarts,
     pub(super) ask_at: Time,
@@ -109,14 +109,15 @@ impl Coordination<'_> {
     /// Lets an OffsetFetch request wait for the log starts that its response lacks.
     pub(super) fn wait_for_starts(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: OffsetFetchRequest,
         starts: LogStarts,
     ) {
-        self.connections.hold(ticket.id);
+        self.connections.hold(request_context.id);
         // The number is random, so that an answer meant for another coordinator matches no request.
         let number = self.random.next_u64();
-        let question = Question { ticket, request, starts, ask_at: self.now.time, asks: 0 };
+        let question =
+            Question { request_context, request, starts, ask_at: self.now.time, asks: 0 };
         self.state.questions.insert(number, question);
         self.ask_leaders(number);
     }
@@ -153,11 +154,11 @@ impl Coordination<'_> {
     }
 
     fn end_question(&mut self, number: u64) {
-        if let Some(Question { ticket, request, mut starts, .. }) =
+        if let Some(Question { request_context, request, mut starts, .. }) =
             self.state.questions.remove(&number)
         {
-            let response = self.fetch_response(ticket, &request, &mut starts);
-            self.connections.respond(ticket, &response);
+            let response = self.fetch_response(request_context, &request, &mut starts);
+            self.connections.respond(request_context, &response);
         }
     }
 

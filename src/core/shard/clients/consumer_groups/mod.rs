@@ -30,14 +30,14 @@ use crate::coordinator::modern::{Assignor, Env, Settings};
 use crate::metadata::{Catalog, ConsumerGroupConfig};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::random::Random;
 use crate::shard::clients::shares::is_share_group;
 use crate::shard::clients::waitlist::{Waiting, Waitlist};
 use crate::shard::cluster::Cluster;
-use crate::shard::log::evidence::Gate;
+use crate::shard::log::read_barrier::ReadBarrier;
 use crate::shard::peers::Peers;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
@@ -107,7 +107,7 @@ pub(crate) struct Coordination<'a> {
     pub config: &'a ShardConfig,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
-    pub(crate) gate: &'a Gate,
+    pub(crate) read_barrier: &'a ReadBarrier,
     pub groups: &'a mut RaftGroups,
     pub connections: &'a mut Connections,
     pub random: &'a mut Random,
@@ -248,8 +248,13 @@ impl Coordination<'_> {
     }
 
     /// Lets a request wait for the answers of the coordinators of the `missing` Raft groups.
-    fn wait(&mut self, ticket: Ticket, reply: Reply, missing: Vec<RaftGroupId>) -> Caller {
-        self.state.waitlist.add(Waiting { ticket, reply, missing, until: Time::NEVER })
+    fn wait(
+        &mut self,
+        request_context: RequestContext,
+        reply: Reply,
+        missing: Vec<RaftGroupId>,
+    ) -> Caller {
+        self.state.waitlist.add(Waiting { request_context, reply, missing, until: Time::NEVER })
     }
 
     /// Notes that a batch of a coordinator's records has been applied.
@@ -270,14 +275,14 @@ impl Coordination<'_> {
             self.repeat_questions();
         }
         if self.catalog.level() >= FeatureLevel::SAFE_DEFAULTS {
-            self.tend_stores();
+            self.poll_stores();
         }
     }
 
     /// Does the maintenance of stored consumer groups that can't wait for the next check for
     /// expired offsets. A new coordinator records which topics they read, and one that lacks room
     /// evicts idle groups.
-    fn tend_stores(&mut self) {
+    fn poll_stores(&mut self) {
         let work = self.groups.coordinators().filter_map(|(group, coordinator)| {
             let is_new = !coordinator.has_found_topics;
             let is_crowded = group.log.stores.consumer_groups.len() >= eviction::GROUPS_CROWDED;
@@ -300,71 +305,80 @@ impl Coordination<'_> {
             return;
         }
         let Some(waiting) = self.state.waitlist.requests.remove(&caller) else { return };
-        let Waiting { ticket, reply, .. } = waiting;
-        self.outputs.extend(self.state.audited.take(ticket, None));
+        let Waiting { request_context, reply, .. } = waiting;
+        self.outputs.extend(self.state.audited.take(request_context, None));
         self.note_assignment(raft_group, &reply, &answer);
-        let (version, clients) = (ticket.version(), &mut *self.connections);
+        let (version, clients) = (request_context.version(), &mut *self.connections);
         match (reply, answer) {
             (Reply::Join, Answer::Join(joined)) => {
-                clients.respond(ticket, &classic::join_response(version, joined))
+                clients.respond(request_context, &classic::join_response(version, joined))
             }
             (Reply::Sync(_), Answer::Sync(synced)) => {
-                clients.respond(ticket, &classic::sync_response(synced))
+                clients.respond(request_context, &classic::sync_response(synced))
             }
             (Reply::Heartbeat(_), Answer::Heartbeat(beaten)) => {
-                clients.respond(ticket, &consumer::response(beaten))
+                clients.respond(request_context, &consumer::response(beaten))
             }
             (Reply::Leave(response), Answer::Left(left)) => {
-                clients.respond(ticket, &classic::left_response(version, response, &left))
+                clients.respond(request_context, &classic::left_response(version, response, &left))
             }
-            (Reply::Commit(response), Answer::Done) => clients.respond(ticket, &response),
-            (Reply::Stage(response), Answer::Done) => clients.respond(ticket, &response),
-            (Reply::DeleteGroups(response), Answer::Done) => clients.respond(ticket, &response),
-            (Reply::DeleteOffsets(response), Answer::Done) => clients.respond(ticket, &response),
-            (Reply::Fetch(request), Answer::Done) => self.answer_fetch(ticket, request),
+            (Reply::Commit(response), Answer::Done) => clients.respond(request_context, &response),
+            (Reply::Stage(response), Answer::Done) => clients.respond(request_context, &response),
+            (Reply::DeleteGroups(response), Answer::Done) => {
+                clients.respond(request_context, &response)
+            }
+            (Reply::DeleteOffsets(response), Answer::Done) => {
+                clients.respond(request_context, &response)
+            }
+            (Reply::Fetch(request), Answer::Done) => self.answer_fetch(request_context, request),
             (reply, answer) => panic!("{answer:?} is no answer for {reply:?}"),
         }
     }
 
     /// Answers a request whose coordinator no longer exists.
     fn refuse(&mut self, waiting: Waiting<Reply>, code: ErrorCode) {
-        let Waiting { ticket, reply, .. } = waiting;
-        self.outputs.extend(self.state.audited.take(ticket, Some(code)));
+        let Waiting { request_context, reply, .. } = waiting;
+        self.outputs.extend(self.state.audited.take(request_context, Some(code)));
         match reply {
             Reply::Join => {
-                let response = classic::join_refused(ticket.version(), code, StrBytes::default());
-                self.connections.respond(ticket, &response);
+                let response =
+                    classic::join_refused(request_context.version(), code, StrBytes::default());
+                self.connections.respond(request_context, &response);
             }
-            Reply::Sync(_) => self.connections.respond(ticket, &classic::sync_refused(code)),
-            Reply::Heartbeat(_) => self.connections.respond(ticket, &consumer::refused(code, None)),
+            Reply::Sync(_) => {
+                self.connections.respond(request_context, &classic::sync_refused(code))
+            }
+            Reply::Heartbeat(_) => {
+                self.connections.respond(request_context, &consumer::refused(code, None))
+            }
             Reply::Leave(_) => {
                 let response = LeaveGroupResponse::default().with_error_code(code.code());
-                self.connections.respond(ticket, &response);
+                self.connections.respond(request_context, &response);
             }
             Reply::Commit(mut response) => {
                 for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions)
                 {
                     partition.error_code = code.code();
                 }
-                self.connections.respond(ticket, &response);
+                self.connections.respond(request_context, &response);
             }
             Reply::Stage(response) => {
-                let response = staging::refused(ticket.version(), response, code);
-                self.connections.respond(ticket, &response);
+                let response = staging::refused(request_context.version(), response, code);
+                self.connections.respond(request_context, &response);
             }
             Reply::DeleteGroups(mut response) => {
                 for result in response.results.iter_mut().filter(|result| result.error_code == 0) {
                     result.error_code = code.code();
                 }
-                self.connections.respond(ticket, &response);
+                self.connections.respond(request_context, &response);
             }
             Reply::DeleteOffsets(_) => {
                 let response = OffsetDeleteResponse::default().with_error_code(code.code());
-                self.connections.respond(ticket, &response);
+                self.connections.respond(request_context, &response);
             }
             // The response has the groups that this shard still coordinates, and an error for the
             // others.
-            Reply::Fetch(request) => self.answer_fetch(ticket, request),
+            Reply::Fetch(request) => self.answer_fetch(request_context, request),
         }
     }
 }

@@ -25,7 +25,7 @@ use crate::coordinator::modern::Readers;
 use crate::coordinator::modern::embedded::{self, CONSUMER};
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup};
 use crate::metadata::Topic;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::fetch::place;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
@@ -37,8 +37,12 @@ use hutong_protocol::model::ids::{FirstKey, RaftGroupId, TopicId};
 
 impl Coordination<'_> {
     /// Handles an OffsetCommit request.
-    pub(crate) fn commit_offsets(&mut self, ticket: Ticket, request: &OffsetCommitRequest) {
-        let by_id = ticket.version() >= TOPIC_IDS_FROM;
+    pub(crate) fn commit_offsets(
+        &mut self,
+        request_context: RequestContext,
+        request: &OffsetCommitRequest,
+    ) {
+        let by_id = request_context.version() >= TOPIC_IDS_FROM;
         let allowed = self.rights.group(&request.group_id);
         let is_copy = request.unknown_tagged_fields.contains_key(&MIRROR_TAG);
         let mut offsets = Vec::new();
@@ -69,25 +73,30 @@ impl Coordination<'_> {
         });
         let mut response = OffsetCommitResponse::default().with_topics(topics.collect());
         let metadata_bytes: usize = offsets.iter().map(|(_, offset)| offset.metadata.len()).sum();
-        match allowed.and_then(|()| self.may_commit(ticket.version(), request)) {
+        match allowed.and_then(|()| self.may_commit(request_context.version(), request)) {
             Ok(_) if offsets.is_empty() => {}
             Ok(_) if metadata_bytes > COMMIT_METADATA_BYTES_MAX => {
                 refuse_commit(&mut response, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
             }
             Ok(raft_group) => {
-                self.audit_commit((ticket, raft_group), request, &offsets);
-                let caller = self.wait(ticket, Reply::Commit(response), vec![raft_group]);
+                self.audit_commit((request_context, raft_group), request, &offsets);
+                let caller = self.wait(request_context, Reply::Commit(response), vec![raft_group]);
                 let group = request.group_id.to_string();
                 let begun = self.begun_by(raft_group, &group, offsets.iter().map(|(key, _)| *key));
-                return self.record_offsets(ticket, raft_group, caller, |coordinator, context| {
-                    coordinator.commit(context, caller, group, offsets)?;
-                    coordinator.begin_topics(&request.group_id, begun);
-                    Ok(())
-                });
+                return self.record_offsets(
+                    request_context,
+                    raft_group,
+                    caller,
+                    |coordinator, context| {
+                        coordinator.commit(context, caller, group, offsets)?;
+                        coordinator.begin_topics(&request.group_id, begun);
+                        Ok(())
+                    },
+                );
             }
             Err(code) => refuse_commit(&mut response, code),
         }
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     fn may_commit(
@@ -113,7 +122,7 @@ impl Coordination<'_> {
     /// Lets a coordinator record the offsets of a waiting request, or refuse them.
     pub(super) fn record_offsets(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         raft_group: RaftGroupId,
         caller: Caller,
         record: impl FnOnce(&mut Coordinator, Context<'_>) -> Result<(), Fault>,
@@ -126,7 +135,7 @@ impl Coordination<'_> {
             // A connection may pipeline its commits. But once the coordinator has too many
             // unapplied bytes, the connection's next request must wait for this one.
             Ok(()) if unapplied > COORDINATOR_UNAPPLIED_BYTES_MAX => {
-                self.connections.hold(ticket.id)
+                self.connections.hold(request_context.id)
             }
             Ok(()) => {}
             Err(fault) => {
@@ -168,10 +177,10 @@ impl Coordination<'_> {
 
     /// Handles an OffsetFetch request. The response waits until all earlier decisions have been
     /// recorded. So it includes everything that was committed before, on any connection.
-    pub fn fetch_offsets(&mut self, ticket: Ticket, request: OffsetFetchRequest) {
+    pub fn fetch_offsets(&mut self, request_context: RequestContext, request: OffsetFetchRequest) {
         let mut groups: BTreeSet<&str> =
             request.groups.iter().map(|group| group.group_id.as_str()).collect();
-        if ticket.version() < super::fetch::MANY_GROUPS_FROM {
+        if request_context.version() < super::fetch::MANY_GROUPS_FROM {
             groups.insert(&request.group_id);
         }
         let raft_groups: BTreeSet<RaftGroupId> =
@@ -186,17 +195,21 @@ impl Coordination<'_> {
         let missing: Vec<RaftGroupId> =
             raft_groups.into_iter().filter(|raft_group| !drained(raft_group)).collect();
         if missing.is_empty() {
-            return self.answer_fetch(ticket, request);
+            return self.answer_fetch(request_context, request);
         }
-        self.connections.hold(ticket.id);
-        let caller = self.wait(ticket, Reply::Fetch(request), missing.clone());
+        self.connections.hold(request_context.id);
+        let caller = self.wait(request_context, Reply::Fetch(request), missing.clone());
         for raft_group in missing {
             self.with(raft_group, |coordinator, _| coordinator.answer_when_drained(caller));
         }
     }
 
     /// Handles an OffsetDelete request.
-    pub fn delete_offsets(&mut self, ticket: Ticket, request: &OffsetDeleteRequest) {
+    pub fn delete_offsets(
+        &mut self,
+        request_context: RequestContext,
+        request: &OffsetDeleteRequest,
+    ) {
         let named = self.route_named(&request.group_id);
         let routed = named.and_then(|_| self.route_recorded(&request.group_id));
         let subscribed =
@@ -205,7 +218,7 @@ impl Coordination<'_> {
             (Ok(raft_group), Ok(subscribed)) => (raft_group, subscribed),
             (Err(code), _) | (_, Err(code)) => {
                 let response = OffsetDeleteResponse::default().with_error_code(code.code());
-                return self.connections.respond(ticket, &response);
+                return self.connections.respond(request_context, &response);
             }
         };
         let mut keys = Vec::new();
@@ -232,13 +245,13 @@ impl Coordination<'_> {
         });
         let response = OffsetDeleteResponse::default().with_topics(topics.collect());
         if keys.is_empty() {
-            return self.connections.respond(ticket, &response);
+            return self.connections.respond(request_context, &response);
         }
-        self.connections.hold(ticket.id);
-        let caller = self.wait(ticket, Reply::DeleteOffsets(response), vec![raft_group]);
+        self.connections.hold(request_context.id);
+        let caller = self.wait(request_context, Reply::DeleteOffsets(response), vec![raft_group]);
         let group = request.group_id.to_string();
         let action = format!("delete offsets of group {group}");
-        self.audit_change((ticket, raft_group), action, &group, Some(&keys));
+        self.audit_change((request_context, raft_group), action, &group, Some(&keys));
         let catalog = self.catalog;
         self.with(raft_group, |coordinator, context| {
             if let Some(stored) = context.store.group(&group) {

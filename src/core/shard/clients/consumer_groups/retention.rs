@@ -190,11 +190,11 @@ impl Coordination<'_> {
     fn is_past(&self, key: FirstKey, offset: &CommittedOffset, since: i64) -> bool {
         let retention_ms = self.catalog.broker_config().offsets_retention_ms(self.catalog.level());
         let kept_ms = offset.expiry(since, retention_ms).map(|until| until.saturating_sub(since));
-        let evidence = self.gate.evidence(self.now).filter(|evidence| !evidence.spares(key));
-        evidence.and_then(|evidence| evidence.ago(kept_ms)).is_some_and(|then| since <= then)
+        let proof = self.read_barrier.proof(self.now).filter(|proof| !proof.spares(key));
+        proof.and_then(|proof| proof.ago(kept_ms)).is_some_and(|then| since <= then)
     }
 
     pub(super) fn agreed_time(&self) -> Option<Wallclock> {
-        self.gate.evidence(self.now)?.wallclock()
+        self.read_barrier.proof(self.now)?.wallclock()
     }
 }

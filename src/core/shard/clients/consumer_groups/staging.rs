@@ -15,7 +15,7 @@ use super::{Coordination, Reply, code_of};
 use crate::coordinator::classic::MemberRef;
 use crate::coordinator::modern::TopicPartition;
 use crate::coordinator::{CommittedOffset, Record};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::COMMIT_METADATA_BYTES_MAX;
 use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
@@ -60,33 +60,34 @@ impl Coordination<'_> {
     /// the Raft group and the number of the producer's open transaction, or the request's error.
     pub(crate) fn stage_offsets(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &TxnOffsetCommitRequest,
         admitted: Result<(RaftGroupId, u64), ErrorCode>,
     ) {
         // The request may have waited. By now the shard may be working for another client, and the
         // member's partitions may have a new owner that has already fetched their offsets.
-        let own = self.rights.of(ticket.into());
+        let own = self.rights.of(request_context.into());
         let other = std::mem::replace(&mut self.rights, own);
-        let admitted =
-            admitted.and_then(|number| self.may_stage(ticket.version(), request).and(Ok(number)));
-        let allowed = admitted.map(drop).map_err(|code| in_version(code, ticket.version()));
+        let admitted = admitted
+            .and_then(|number| self.may_stage(request_context.version(), request).and(Ok(number)));
+        let allowed =
+            admitted.map(drop).map_err(|code| in_version(code, request_context.version()));
         let (response, offsets) = self.offsets_to_stage(request, allowed);
         self.rights = other;
         let Some((raft_group, number)) = admitted.ok().filter(|_| !offsets.is_empty()) else {
-            return self.connections.respond(ticket, &response);
+            return self.connections.respond(request_context, &response);
         };
         let metadata_bytes: usize = offsets.iter().map(|(_, offset)| offset.metadata.len()).sum();
         if metadata_bytes > COMMIT_METADATA_BYTES_MAX {
             let code = ErrorCode::INVALID_COMMIT_OFFSET_SIZE;
-            let response = refused(ticket.version(), response, code);
-            return self.connections.respond(ticket, &response);
+            let response = refused(request_context.version(), response, code);
+            return self.connections.respond(request_context, &response);
         }
         let (group, producer_id) = (request.group_id.to_string(), request.producer_id.0);
         let begun = self.begun_by(raft_group, &group, offsets.iter().map(|(key, _)| *key));
         let record = Record::OffsetsStaged { group, producer_id, number, offsets };
-        let caller = self.wait(ticket, Reply::Stage(response), vec![raft_group]);
-        self.record_offsets(ticket, raft_group, caller, |coordinator, context| {
+        let caller = self.wait(request_context, Reply::Stage(response), vec![raft_group]);
+        self.record_offsets(request_context, raft_group, caller, |coordinator, context| {
             coordinator.stage(context, caller, record)?;
             coordinator.begin_topics(&request.group_id, begun);
             Ok(())

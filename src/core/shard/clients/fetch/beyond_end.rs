@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::replica::lead_checks::LeadCheck;
+use crate::replica::read_index::ReadIndexCheck;
 use crate::shard::clients::fetch::Fetches;
 use crate::shard::clients::fetch::ids::JobId;
 use crate::shard::clients::fetch::job::Purpose;
@@ -18,14 +18,14 @@ use hutong_protocol::model::time::Time;
 
 /// How long a fetch may wait for a read index check, even if its own wait is shorter. A leader
 /// without a majority resigns within this time.
-const LEAD_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+const READ_INDEX_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A read index check that a fetch waits for.
 #[derive(Debug)]
 pub(super) struct PendingCheck {
     job: JobId,
     group: RaftGroupId,
-    check: LeadCheck,
+    check: ReadIndexCheck,
 }
 
 impl Fetches {
@@ -33,7 +33,12 @@ impl Fetches {
     /// log's end as out of range. If the check hasn't passed by the fetch's deadline, the consumer
     /// gets NOT_LEADER_OR_FOLLOWER instead.
     #[cold]
-    pub(super) fn needs_lead_check(&mut self, id: JobId, now: Time, groups: &RaftGroups) -> bool {
+    pub(super) fn needs_read_index_check(
+        &mut self,
+        id: JobId,
+        now: Time,
+        groups: &RaftGroups,
+    ) -> bool {
         let job = &mut self.jobs[id];
         let Purpose::Fetch(fetch) = &mut job.purpose else { return false };
         let mut waits = false;
@@ -46,15 +51,15 @@ impl Fetches {
                 continue;
             }
             let group = group.log.id;
-            match job.lead_checks.iter().find(|(of, _)| *of == group) {
+            match job.read_index_checks.iter().find(|(of, _)| *of == group) {
                 Some((_, check)) if replica.has_passed(*check) => {}
                 Some(_) if now < fetch.deadline => waits = true,
                 Some(_) => part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER,
                 None => {
-                    let check = replica.next_lead_check();
-                    job.lead_checks.push((group, check));
+                    let check = replica.next_read_index_check();
+                    job.read_index_checks.push((group, check));
                     self.pending_checks.push(PendingCheck { job: id, group, check });
-                    fetch.deadline = fetch.deadline.max(now + LEAD_CHECK_TIMEOUT);
+                    fetch.deadline = fetch.deadline.max(now + READ_INDEX_CHECK_TIMEOUT);
                     // New records don't end this wait.
                     fetch.missing = i64::MAX;
                     waits = true;
@@ -67,19 +72,19 @@ impl Fetches {
     /// Begins the read index checks that fetches wait for. Wakes a fetch once its check has passed
     /// or the leader has resigned. Returns whether the shard needs another turn.
     #[inline]
-    pub(crate) fn tend_lead_checks(&mut self, groups: &mut RaftGroups) -> bool {
-        !self.pending_checks.is_empty() && self.step_lead_checks(groups)
+    pub(crate) fn poll_read_index_checks(&mut self, groups: &mut RaftGroups) -> bool {
+        !self.pending_checks.is_empty() && self.step_read_index_checks(groups)
     }
 
     #[cold]
-    fn step_lead_checks(&mut self, groups: &mut RaftGroups) -> bool {
+    fn step_read_index_checks(&mut self, groups: &mut RaftGroups) -> bool {
         let mut again = false;
         self.pending_checks.retain(|&PendingCheck { job, group, check }| {
             if let Some(group) = groups.get_mut(group)
                 && group.log.is_serving()
                 && !group.log.replica.has_passed(check)
             {
-                again |= group.log.replica.begin_lead_check(check);
+                again |= group.log.replica.begin_read_index_check(check);
                 return true;
             }
             // The job's id may have been reused for another long poll. Waking that one is harmless,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::dense::Block;
 use crate::dense::gather::Read;
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::fetch::ids::PartId;
 use crate::shard::clients::fetch::progress::Reads;
@@ -54,7 +54,7 @@ enum Reading {
 /// The blocks in a shard's memory, and the reads in progress.
 #[derive(Debug)]
 pub struct Blocks {
-    kept: BTreeMap<BlockKey, Page>,
+    kept: BTreeMap<BlockKey, Buffer>,
     /// The kept blocks, oldest first, and when each expires.
     order: VecDeque<(BlockKey, Time)>,
     kept_bytes: usize,
@@ -101,12 +101,12 @@ impl Blocks {
 
     #[cold]
     fn drop_oldest(&mut self) {
-        let page = self.order.pop_front().and_then(|(key, _)| self.kept.remove(&key));
-        self.kept_bytes -= page.map_or(0, |page| page.bytes().len());
+        let buffer = self.order.pop_front().and_then(|(key, _)| self.kept.remove(&key));
+        self.kept_bytes -= buffer.map_or(0, |buffer| buffer.bytes().len());
     }
 
     /// The bytes of a block, if it is cached. Only blocks with a valid checksum are cached.
-    pub fn get(&self, of: &BlockOf) -> Option<&Page> {
+    pub fn get(&self, of: &BlockOf) -> Option<&Buffer> {
         self.kept.get(&of.cache_key())
     }
 
@@ -179,19 +179,21 @@ impl Blocks {
     pub(crate) fn on_read(
         &mut self,
         read: u64,
-        page: Option<Page>,
+        buffer: Option<Buffer>,
         outputs: &mut VecDeque<Output>,
-    ) -> impl Iterator<Item = (BlockOf, Option<Page>)> + use<> {
+    ) -> impl Iterator<Item = (BlockOf, Option<Buffer>)> + use<> {
         let (mut whole, mut gathered) = (None, Vec::new());
         match self.reads.remove(&read) {
             Some(Reading::Extent(of)) => {
-                let page = page.filter(|page| of.block.is_intact(of.key, page.bytes()));
+                let buffer = buffer.filter(|buffer| of.block.is_intact(of.key, buffer.bytes()));
                 if of.block.is_scattered() {
-                    self.sweeps.on_list(of, page.clone());
+                    self.sweeps.on_list(of, buffer.clone());
                 }
-                whole = (!of.block.is_scattered() || page.is_none()).then_some((of, page));
+                whole = (!of.block.is_scattered() || buffer.is_none()).then_some((of, buffer));
             }
-            Some(Reading::Runs(sweep, read)) => gathered = self.sweeps.on_read(sweep, &read, page),
+            Some(Reading::Runs(sweep, read)) => {
+                gathered = self.sweeps.on_read(sweep, &read, buffer)
+            }
             None => {}
         }
         self.begin_reads(outputs);
@@ -199,16 +201,21 @@ impl Blocks {
     }
 
     /// Caches a block that was read. Returns the partitions of fetches that have waited for it.
-    pub(crate) fn arrive(&mut self, now: Time, of: &BlockOf, page: Option<Page>) -> Vec<PartId> {
-        if let Some(page) = page
+    pub(crate) fn arrive(
+        &mut self,
+        now: Time,
+        of: &BlockOf,
+        buffer: Option<Buffer>,
+    ) -> Vec<PartId> {
+        if let Some(buffer) = buffer
             && self.get(of).is_none()
         {
-            self.kept_bytes += page.bytes().len();
+            self.kept_bytes += buffer.bytes().len();
             while self.kept_bytes > self.kept_bytes_max && !self.order.is_empty() {
                 self.drop_oldest();
             }
             self.order.push_back((of.cache_key(), now + KEPT_FOR));
-            self.kept.insert(of.cache_key(), page);
+            self.kept.insert(of.cache_key(), buffer);
         }
         self.waiters.remove(&of.cache_key()).unwrap_or_default()
     }

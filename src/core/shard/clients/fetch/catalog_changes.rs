@@ -21,7 +21,7 @@ impl Job {
     #[cold]
     fn check_again(&mut self, context: &FetchContext<'_>) {
         let Purpose::Fetch(fetch) = &self.purpose else { return };
-        let rights = context.sessions.rights(context.catalog).of(fetch.ticket.into());
+        let rights = context.sessions.rights(context.catalog).of(fetch.request_context.into());
         // Kafka's followers need a right on the cluster. A client with that right may fetch from
         // every topic.
         let reads_all = rights.has(ResourceKind::Cluster, CLUSTER_NAME);

@@ -18,14 +18,14 @@ use std::ops::Range;
 use rustc_hash::FxHashMap;
 
 use crate::journal::Journal;
+use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
-use crate::journal::page::Page;
 use crate::journal::reader::{Behind, scan};
 use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::fetch::ids::JobId;
-use crate::shard::replication::lineage::Judge;
+use crate::shard::replication::checksum_chain::Judge;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, READ_AHEAD_CHUNKS, READ_CHUNK_BYTES, READ_CHUNKS_KEPT,
 };
@@ -37,7 +37,7 @@ use hutong_protocol::model::position::Position;
 pub struct Chunk {
     pub group: RaftGroupId,
     pub start: Position,
-    pub page: Page,
+    pub buffer: Buffer,
     /// Where the last complete entry ends.
     pub end: Position,
     pub then: Then,
@@ -251,14 +251,14 @@ impl Chunks {
         &mut self,
         group: RaftGroupId,
         read: ReadId,
-        result: Result<Page, IoFailure>,
+        result: Result<Buffer, IoFailure>,
         judge: Option<Judge<'_>>,
     ) -> (Vec<JobId>, Result<(), (Position, IoFailure)>) {
         let Some(reading) = self.reads.remove(&(group, read)) else {
             return (Vec::new(), Ok(()));
         };
-        let page = match result {
-            Ok(page) => page,
+        let buffer = match result {
+            Ok(buffer) => buffer,
             Err(failure) => {
                 if failure.is_bad_sector() && !reading.stale {
                     self.on_bad_sector(group, &reading);
@@ -272,7 +272,7 @@ impl Chunks {
         let Some(judge) = judge else {
             return (reading.readers, Ok(()));
         };
-        let chunk = Chunk::check(&judge, reading.start, reading.until, reading.ahead, page);
+        let chunk = Chunk::check(&judge, reading.start, reading.until, reading.ahead, buffer);
         let follows = self.kept.iter().any(|kept| kept.group == group && kept.end == chunk.start);
         let more = matches!(chunk.then, Then::More { .. }) && follows;
         if more && chunk.ahead < READ_AHEAD_CHUNKS && !self.holds(group, chunk.end) {
@@ -302,15 +302,15 @@ impl Chunks {
         let mut before =
             self.kept.iter().filter(|chunk| chunk.group == group && chunk.end == start);
         let head = before.find_map(|chunk| {
-            EntryHead::read(&chunk.page.bytes()[(start.0 - chunk.start.0) as usize..], start)
+            EntryHead::read(&chunk.buffer.bytes()[(start.0 - chunk.start.0) as usize..], start)
         });
         let head = head.filter(|head| head.end() == end);
         let then = head.map_or(Then::NextSegment, |head| Then::Damaged(Damaged::of(&head)));
-        let page = Page::build(ENTRY_ALIGN_BYTES, |into| into.fill(0));
+        let buffer = Buffer::build(ENTRY_ALIGN_BYTES, |into| into.fill(0));
         self.kept.push_back(Chunk {
             group,
             start,
-            page,
+            buffer,
             end: start,
             then,
             ahead: 0,
@@ -327,7 +327,7 @@ impl Chunks {
     /// because these entries no longer exist.
     pub fn truncate(&mut self, group: RaftGroupId, cut: Position) {
         self.kept.retain(|chunk| {
-            let read_to = chunk.start.0 + chunk.page.bytes().len() as u64;
+            let read_to = chunk.start.0 + chunk.buffer.bytes().len() as u64;
             chunk.group != group || read_to <= cut.0
         });
         for ((of, _), reading) in &mut self.reads {
@@ -345,15 +345,21 @@ impl Chunks {
 impl Chunk {
     /// Makes a chunk of a buffer that was read from the journal at `start`, and checks its entries.
     /// None of them ends after `until`.
-    fn check(judge: &Judge<'_>, start: Position, until: Position, ahead: u32, page: Page) -> Chunk {
-        let (group, bytes) = (judge.log.id, page.bytes());
+    fn check(
+        judge: &Judge<'_>,
+        start: Position,
+        until: Position,
+        ahead: u32,
+        buffer: Buffer,
+    ) -> Chunk {
+        let (group, bytes) = (judge.log.id, buffer.bytes());
         let (end, behind) = scan(bytes, start, until, |head| !judge.is_stale(head, bytes, start));
         let then = match behind {
             Behind::More(bytes) => Then::More { bytes },
             Behind::Nothing | Behind::Refused(_) => Then::NextSegment,
             Behind::Damaged(head) => Then::Damaged(Damaged::of(&head)),
         };
-        Chunk { group, start, page, end, then, ahead, is_unreadable: false }
+        Chunk { group, start, buffer, end, then, ahead, is_unreadable: false }
     }
 
     /// The entry at a position in the chunk, and where it begins in the chunk's buffer. `sure` is
@@ -361,12 +367,12 @@ impl Chunk {
     /// then, so the checksum is checked again.
     pub fn entry(&self, position: Position, sure: bool) -> Option<(Entry<'_>, usize)> {
         let at = (position.0 - self.start.0) as usize;
-        let bytes = &self.page.bytes()[at..];
+        let bytes = &self.buffer.bytes()[at..];
         let entry = match sure {
             // The entry's checksum was checked when the chunk was read. Its head is still checked,
             // because a stale entry without records may lie across the position that an index
             // names.
-            true => EntryHead::read(bytes, position).map(|_| Entry::of_page(bytes, position))?,
+            true => EntryHead::read(bytes, position).map(|_| Entry::of_buffer(bytes, position))?,
             false => Entry::read(bytes, position)?,
         };
         Some((entry, at))

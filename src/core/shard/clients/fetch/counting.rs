@@ -20,7 +20,7 @@ impl FetchContext<'_> {
 
     /// Counts the bytes of each topic in the response to a fetch. `parts` are its partitions.
     pub(super) fn count_fetch(&mut self, fetch: &Fetch, mut parts: &[FetchPartition]) {
-        let connection = fetch.ticket.connection();
+        let connection = fetch.request_context.connection();
         // Topics without records are counted only now and then, but always in a fetch session. Its
         // responses leave out unchanged partitions, so an idle topic may appear only once.
         let notes_idle = fetch.session_id != NO_SESSION

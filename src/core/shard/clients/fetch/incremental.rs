@@ -7,7 +7,7 @@
 
 use kafka_protocol::messages::FetchRequest;
 
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::fetch::ids::JobId;
 use crate::shard::clients::fetch::job::{Job, Purpose, push_partition};
 use crate::shard::clients::fetch::session::FetchSession;
@@ -37,7 +37,7 @@ impl Fetches {
     pub(super) fn route(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &FetchRequest,
         is_throttled: bool,
         context: &FetchContext<'_>,
@@ -46,9 +46,11 @@ impl Fetches {
         if (id, epoch) == (NO_SESSION, NO_SESSION_EPOCH) {
             return Route::Alone;
         }
-        let owner =
-            context.sessions.client(ticket.connection()).map_or("", |client| &client.principal);
-        let by_id = ticket.version() >= FETCH_TOPIC_IDS_FROM;
+        let owner = context
+            .sessions
+            .client(request_context.connection())
+            .map_or("", |client| &client.principal);
+        let by_id = request_context.version() >= FETCH_TOPIC_IDS_FROM;
         let slots = context.catalog.broker_config().fetch_session_slots();
         // A request with a name that no topic can have gets no session, since the session would
         // have to keep that long name in memory.
@@ -96,7 +98,7 @@ impl Fetches {
             return Route::Empty(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
         session.epoch = next_session_epoch(epoch);
-        session.check_again(ticket.connection(), request, context, &mut cache.sleepers);
+        session.check_again(request_context.connection(), request, context, &mut cache.sleepers);
         let id = session.id;
         cache.put(session, now);
         Route::Session(id)
@@ -179,7 +181,7 @@ impl Fetches {
     ///
     /// # Errors
     /// The code for the response, if the session has ended or has gone on with a later request.
-    pub(super) fn keep_news(
+    pub(super) fn keep_changed(
         &mut self,
         id: JobId,
         job: &mut Job,
@@ -192,7 +194,7 @@ impl Fetches {
         match self.session_cache.get_mut(fetch.session_id) {
             Some((session, sleepers)) if session.job == Some(id) => {
                 session.job = None;
-                session.keep_news(&mut fetch.topics, &mut job.progress.parts, context, sleepers);
+                session.keep_changed(&mut fetch.topics, &mut job.progress.parts, context, sleepers);
             }
             Some(_) => return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH),
             // The first fetch of a fetch session has all its partitions, so it can be answered even

@@ -6,8 +6,8 @@ use std::time::Duration;
 use kafka_protocol::messages::{FetchRequest, fetch_request};
 
 use crate::metadata::Topic;
-use crate::replica::lead_checks::LeadCheck;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::replica::read_index::ReadIndexCheck;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::for_broker::ReadFor;
 use crate::shard::clients::fetch::lookups::Lookups;
@@ -33,7 +33,7 @@ pub struct Job {
     pub cold_until: Option<Time>,
     /// The read index checks that must pass before the response may report an offset beyond the
     /// log's end as out of range.
-    pub(super) lead_checks: Vec<(RaftGroupId, LeadCheck)>,
+    pub(super) read_index_checks: Vec<(RaftGroupId, ReadIndexCheck)>,
 }
 
 /// The kind of response that the records are read for.
@@ -47,7 +47,7 @@ pub(crate) enum Purpose {
 /// The topics, the session and the wait of a Fetch request.
 #[derive(Debug)]
 pub struct Fetch {
-    pub ticket: Ticket,
+    pub request_context: RequestContext,
     /// Each topic with its number of partitions, in the order of the job's parts.
     pub topics: Vec<(Named, usize)>,
     /// The request's fetch session, or `NO_SESSION`.
@@ -162,22 +162,22 @@ impl FetchPartition {
 impl Job {
     /// A job that doesn't wait for records yet.
     pub fn new(purpose: Purpose, progress: Progress) -> Job {
-        Job { purpose, progress, parked: false, cold_until: None, lead_checks: Vec::new() }
+        Job { purpose, progress, parked: false, cold_until: None, read_index_checks: Vec::new() }
     }
 
     /// The job of a Fetch request, still without partitions.
     pub(crate) fn of_fetch(
         now: Time,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &FetchRequest,
         context: &FetchContext<'_>,
     ) -> Job {
-        let bytes_max = context.response_bytes(ticket.connection(), request.max_bytes);
+        let bytes_max = context.response_bytes(request_context.connection(), request.max_bytes);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u64;
         let stays_at_follower =
-            !request.rack_id.is_empty() && ticket.version() < LEAVES_FOLLOWER_FROM;
+            !request.rack_id.is_empty() && request_context.version() < LEAVES_FOLLOWER_FROM;
         let purpose = Purpose::Fetch(Fetch {
-            ticket,
+            request_context,
             topics: Vec::new(),
             session_id: NO_SESSION,
             opens_session: false,
@@ -198,7 +198,7 @@ impl Job {
     /// Adds the partitions that the Fetch request names.
     pub fn add_request(&mut self, request: &FetchRequest, context: &FetchContext<'_>) {
         let Purpose::Fetch(fetch) = &self.purpose else { return };
-        let by_id = fetch.ticket.version() >= FETCH_TOPIC_IDS_FROM;
+        let by_id = fetch.request_context.version() >= FETCH_TOPIC_IDS_FROM;
         let wanted = Wanted::of(request);
         for topic in &request.topics {
             let named = Named::new(by_id, &topic.topic, topic.topic_id.as_bytes());
@@ -221,7 +221,7 @@ impl Job {
         let missing = topic.err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         let committed_only = request.isolation_level == READ_COMMITTED;
         fetch.topics.push((named, partitions.len()));
-        let (rack, connection) = (request.rack_id.as_str(), fetch.ticket.connection());
+        let (rack, connection) = (request.rack_id.as_str(), fetch.request_context.connection());
         self.progress.parts.extend(partitions.map(|(partition, wanted)| {
             let placement = topic.ok().and_then(|topic| place(topic, partition));
             let error = match placement {

@@ -151,7 +151,7 @@ impl KnownReaders {
         }
         let (reader, notes_idle_parts) = match &job.purpose {
             Purpose::Fetch(fetch) => {
-                let id = fetch.ticket.connection();
+                let id = fetch.request_context.connection();
                 (Reader::Connection(id), self.note_fetch(id, now))
             }
             Purpose::Broker(ReadFor::Call(_, worker)) => (Reader::Queue(worker.group_hash), false),

@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::fetch::Fetches;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::lookups::{Lookup, Lookups, name_epoch};
@@ -62,7 +62,7 @@ enum Found {
 /// Answers a ListOffsets request, either at once or after reading batches.
 pub(crate) fn on_list_offsets(
     now: Time,
-    ticket: Ticket,
+    request_context: RequestContext,
     request: &ListOffsetsRequest,
     fetches: &mut Fetches,
     context: &mut FetchContext<'_>,
@@ -87,11 +87,11 @@ pub(crate) fn on_list_offsets(
             match found {
                 Found::Offset(offset, epoch) => {
                     answer.offset = offset.0;
-                    name_epoch(&mut answer, ticket.version(), epoch);
+                    name_epoch(&mut answer, request_context.version(), epoch);
                 }
                 Found::Latest(offset, epoch, end) => {
                     answer.offset = offset.0;
-                    name_epoch(&mut answer, ticket.version(), epoch);
+                    name_epoch(&mut answer, request_context.version(), epoch);
                     if request.unknown_tagged_fields.contains_key(&records_end::TAG) {
                         records_end::add_to(&mut answer, end.0);
                     }
@@ -115,9 +115,9 @@ pub(crate) fn on_list_offsets(
     }
     let response = ListOffsetsResponse::default().with_topics(topics);
     if searches.is_empty() {
-        context.connections.respond(ticket, &response);
+        context.connections.respond(request_context, &response);
     } else {
-        let lookups = Lookups { ticket, response, lookups };
+        let lookups = Lookups { request_context, response, lookups };
         fetches.on_list_offsets(now, lookups, Progress::of_searches(parts, searches), context);
     }
 }
@@ -180,7 +180,7 @@ fn find_in(
 
 /// Answers an OffsetForLeaderEpoch request.
 pub(crate) fn on_leader_epoch(
-    ticket: Ticket,
+    request_context: RequestContext,
     request: &OffsetForLeaderEpochRequest,
     context: &mut FetchContext<'_>,
 ) {
@@ -230,5 +230,5 @@ pub(crate) fn on_leader_epoch(
         );
     }
     let response = OffsetForLeaderEpochResponse::default().with_topics(topics);
-    context.connections.respond(ticket, &response);
+    context.connections.respond(request_context, &response);
 }

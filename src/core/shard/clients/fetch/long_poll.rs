@@ -66,7 +66,7 @@ impl Fetches {
         }
         if let Purpose::Fetch(fetch) = &job.purpose {
             self.deadlines.insert((fetch.deadline, id));
-            self.parked_of.insert(fetch.ticket.connection(), id);
+            self.parked_of.insert(fetch.request_context.connection(), id);
         }
         if self.parked_parts > self.parked_parts_max {
             self.end_largest(now);
@@ -125,7 +125,7 @@ impl Fetches {
         }
         if let Purpose::Fetch(fetch) = &job.purpose {
             self.deadlines.remove(&(fetch.deadline, id));
-            self.parked_of.remove(&fetch.ticket.connection());
+            self.parked_of.remove(&fetch.request_context.connection());
         }
     }
 
@@ -254,7 +254,7 @@ impl Fetches {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shard::boundary::request_ids::{RequestId, Ticket};
+    use crate::shard::boundary::request_ids::{RequestContext, RequestId};
     use crate::shard::clients::fetch::job::{Fetch, Job};
     use crate::shard::clients::fetch::progress::{Asked, Budget, Progress};
     use hutong_protocol::kafka::header::RequestHeader;
@@ -271,9 +271,9 @@ mod tests {
             RequestHeader::decode(&[0, 1, 0, 4, 0, 0, 0, 0, 0xff, 0xff]).expect("a header");
         let budget = Budget { bytes_max: 1, bytes_min: 1 };
         let progress = Progress::new((0..count).map(part).collect(), Some(budget));
-        let ticket = Ticket { id: request_id, header };
+        let request_context = RequestContext { id: request_id, header };
         let fetch = Fetch {
-            ticket,
+            request_context,
             topics,
             session_id,
             opens_session,

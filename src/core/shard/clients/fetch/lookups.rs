@@ -4,7 +4,7 @@ use kafka_protocol::messages::ListOffsetsResponse;
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 
 use crate::metadata::Catalog;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::fetch::context::moved_place;
 use crate::shard::clients::fetch::progress::Progress;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -16,7 +16,7 @@ const LEADER_EPOCH_FROM: i16 = 4;
 /// A ListOffsets response that waits for searches in batches, and where in it their results belong.
 #[derive(Debug)]
 pub struct Lookups {
-    pub(super) ticket: Ticket,
+    pub(super) request_context: RequestContext,
     pub(super) response: ListOffsetsResponse,
     /// One lookup for each partition that is searched, in the order of the job's parts.
     pub(super) lookups: Vec<Lookup>,
@@ -42,7 +42,7 @@ impl Lookups {
             if let Some(record) = found.filter(|record| record.offset < lookup.end.0) {
                 answer.offset = record.offset;
                 answer.timestamp = record.timestamp;
-                name_epoch(answer, self.ticket.version(), record.leader_epoch);
+                name_epoch(answer, self.request_context.version(), record.leader_epoch);
             }
             let moved = || {
                 let topic = catalog.topic(answers.name.as_bytes())?;

@@ -37,11 +37,11 @@ use kafka_protocol::messages::FetchRequest;
 use rustc_hash::FxHashMap;
 use slab::Slab;
 
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::metadata::access::quota::QuotaKey;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::fetch::blocks::BlockOf;
 use crate::shard::clients::fetch::disk_readers::{BROKER, DiskReaders};
 use crate::shard::clients::fetch::ids::{JobId, PartId};
@@ -173,29 +173,29 @@ impl Fetches {
     pub(crate) fn on_fetch(
         &mut self,
         now: Time,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &FetchRequest,
         context: &mut FetchContext<'_>,
     ) {
-        context.connections.hold(ticket.id);
-        let is_throttled = context.quotas.must_wait_to_fetch(ticket.connection(), now);
+        context.connections.hold(request_context.id);
+        let is_throttled = context.quotas.must_wait_to_fetch(request_context.connection(), now);
         if is_throttled {
             let key = QuotaKey::FetchedBytes;
-            context.quotas.throttle(ticket.connection(), key, now, context.connections);
+            context.quotas.throttle(request_context.connection(), key, now, context.connections);
         }
-        let route = self.route(now, ticket, request, is_throttled, context);
+        let route = self.route(now, request_context, request, is_throttled, context);
         self.end_detached(now);
         let session_id = match route {
             Route::Alone => NO_SESSION,
             Route::Session(id) => id,
             Route::Empty(code) => {
-                return answer_empty(ticket, code, NO_SESSION, context);
+                return answer_empty(request_context, code, NO_SESSION, context);
             }
         };
         if is_throttled {
-            return answer_empty(ticket, ErrorCode::NONE, session_id, context);
+            return answer_empty(request_context, ErrorCode::NONE, session_id, context);
         }
-        let id = self.jobs.insert(Job::of_fetch(now, ticket, request, context));
+        let id = self.jobs.insert(Job::of_fetch(now, request_context, request, context));
         match session_id {
             NO_SESSION => self.jobs[id].add_request(request, context),
             _ => self.attach(id, session_id, request, context),
@@ -226,7 +226,7 @@ impl Fetches {
         progress: Progress,
         context: &mut FetchContext<'_>,
     ) {
-        context.connections.hold(lookups.ticket.id);
+        context.connections.hold(lookups.request_context.id);
         let id = self.jobs.insert(Job::new(Purpose::ListOffsets(Box::new(lookups)), progress));
         self.run(id, now, context);
     }
@@ -300,7 +300,7 @@ impl Fetches {
         now: Time,
         group_id: RaftGroupId,
         read: ReadId,
-        result: Result<Page, IoFailure>,
+        result: Result<Buffer, IoFailure>,
         context: &mut FetchContext<'_>,
     ) {
         self.reads_done += 1;
@@ -344,14 +344,14 @@ impl Fetches {
         &mut self,
         now: Time,
         read: u64,
-        page: Option<Page>,
+        buffer: Option<Buffer>,
         context: &mut FetchContext<'_>,
     ) -> Vec<BlockOf> {
         self.reads_done += 1;
         let mut damaged = Vec::new();
-        for (of, page) in self.source.blocks.on_read(read, page, context.outputs) {
-            let has_failed = page.is_none();
-            for id in self.source.blocks.arrive(now, &of, page) {
+        for (of, buffer) in self.source.blocks.on_read(read, buffer, context.outputs) {
+            let has_failed = buffer.is_none();
+            for id in self.source.blocks.arrive(now, &of, buffer) {
                 let progress = &mut self.jobs[id.job].progress;
                 self.source.on_block(id, progress, &of, has_failed, &mut context.for_reading());
                 self.run(id.job, now, context);
@@ -378,7 +378,7 @@ impl Fetches {
             let short = job.progress.bytes_short();
             let failed = job.progress.parts.iter().any(|part| !part.error.is_none());
             // If the client has disconnected during the read, nothing would ever end its long poll.
-            let open = context.connections.is_open(fetch.ticket.connection());
+            let open = context.connections.is_open(fetch.request_context.connection());
             if short > 0 && !failed && open && now < fetch.deadline {
                 fetch.missing = long_poll::missing(short, &job.progress.parts, context);
                 if let Some(due_in) = long_poll::due_in(&job.progress.parts) {
@@ -386,31 +386,32 @@ impl Fetches {
                 }
                 return self.park(id, now);
             }
-            if failed && open && self.needs_lead_check(id, now, context.groups) {
+            if failed && open && self.needs_read_index_check(id, now, context.groups) {
                 return self.park(id, now);
             }
         }
         let mut job = self.jobs.remove(id);
         self.known_readers.note(&job, now);
-        let kept = self.keep_news(id, &mut job, context);
+        let kept = self.keep_changed(id, &mut job, context);
         match job.purpose {
             Purpose::Fetch(ref fetch) => {
                 if let Err(code) = kept {
-                    return answer_empty(fetch.ticket, code, NO_SESSION, context);
+                    return answer_empty(fetch.request_context, code, NO_SESSION, context);
                 }
-                self.count(now, &job, fetch.ticket.connection(), context);
+                self.count(now, &job, fetch.request_context.connection(), context);
                 context.count_fetch(fetch, &job.progress.parts);
-                let (connection, key) = (fetch.ticket.connection(), QuotaKey::FetchedBytes);
+                let (connection, key) =
+                    (fetch.request_context.connection(), QuotaKey::FetchedBytes);
                 if context.quotas.spend(connection, key, job.progress.taken, now) {
                     context.quotas.throttle(connection, key, now, context.connections);
                 }
                 let response = fetch_response(&job, fetch, context);
-                context.connections.answer_parts(fetch.ticket.id, response);
+                context.connections.answer_parts(fetch.request_context.id, response);
             }
             Purpose::ListOffsets(lookups) => {
-                let ticket = lookups.ticket;
+                let request_context = lookups.request_context;
                 let response = lookups.finish(&job.progress, context.catalog);
-                context.connections.respond(ticket, &response);
+                context.connections.respond(request_context, &response);
             }
             Purpose::Broker(reader) => {
                 for part in &job.progress.parts {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::packs::Name;
 use crate::shard::boundary::bucket::{BucketRequest, ObjectFailure};
 use crate::shard::boundary::output::Output;
@@ -53,7 +53,7 @@ const REMEMBERED_MAX: usize = 16_384;
 #[derive(Debug)]
 pub(super) enum Cached {
     Reading,
-    Intact(Page),
+    Intact(Buffer),
     Lost,
 }
 
@@ -411,8 +411,8 @@ impl PackCache {
             let Some(extent) = extent.filter(|extent| of.block.is_intact(of.key, extent)) else {
                 return true;
             };
-            let page = Page::copy_of(extent);
-            self.put(of, Cached::Intact(page), self.now + RESERVED_FOR);
+            let buffer = Buffer::copy_of(extent);
+            self.put(of, Cached::Intact(buffer), self.now + RESERVED_FOR);
             false
         });
     }

@@ -64,8 +64,10 @@ impl Fetches {
             context.catalog.broker_config().bucket.fetch_wait_ms.min(FETCH_WAIT_MS_MAX.into());
         let wait = Duration::from_millis(wait_ms as u64);
         let (client, timeout) = match &job.purpose {
-            Purpose::Fetch(fetch) => (fetch.ticket.connection().0, wait),
-            Purpose::ListOffsets(lookups) => (lookups.ticket.connection().0, SEARCH_TIMEOUT),
+            Purpose::Fetch(fetch) => (fetch.request_context.connection().0, wait),
+            Purpose::ListOffsets(lookups) => {
+                (lookups.request_context.connection().0, SEARCH_TIMEOUT)
+            }
             // The broker's own reads wait only briefly for a failing bucket, because the work for
             // other queues is held up meanwhile.
             Purpose::Broker(_) => (

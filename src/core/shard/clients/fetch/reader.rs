@@ -6,9 +6,9 @@
 //! end. That end is the high watermark, or the stable offset for a reader of committed records.
 
 use crate::dense::Block;
+use crate::journal::buffer::Buffer;
 use crate::journal::cache::CacheCursor;
 use crate::journal::format::{Entry, EntryHead};
-use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::partition::index::ReadStart;
 use crate::partition::older_runs::CachedRun;
@@ -85,7 +85,7 @@ pub struct Cursor {
 /// A slice of a buffer, which holds one or more complete batches.
 #[derive(Clone, Debug)]
 pub struct Piece {
-    pub page: Page,
+    pub buffer: Buffer,
     pub start: usize,
     pub end: usize,
 }
@@ -93,7 +93,7 @@ pub struct Piece {
 impl Piece {
     /// The batches.
     pub fn bytes(&self) -> &[u8] {
-        &self.page.bytes()[self.start..self.end]
+        &self.buffer.bytes()[self.start..self.end]
     }
 }
 
@@ -322,7 +322,8 @@ impl PartitionReader {
                 self.pass(group, partition, scan, then);
                 continue;
             }
-            let Some((entry, page_at)) = chunk.entry(scan, self.crc_before_damage.is_none()) else {
+            let Some((entry, buffer_at)) = chunk.entry(scan, self.crc_before_damage.is_none())
+            else {
                 self.pass(group, partition, scan, Then::NextSegment);
                 continue;
             };
@@ -331,7 +332,7 @@ impl PartitionReader {
                 continue;
             }
             let (end, crc, previous_crc) = (entry.end(), entry.crc, entry.header.previous_crc);
-            let page = chunk.page.clone();
+            let buffer = chunk.buffer.clone();
             let mine = entry.runs().find(|(run, _)| {
                 run.partition == self.key && run.batches > 0 && run.last_offset >= self.next
             });
@@ -340,8 +341,8 @@ impl PartitionReader {
                     return self.missing(scan);
                 }
                 self.passed = None;
-                let place = page_at + data.start..page_at + data.end;
-                if !self.take_from_disk(&page, place, run.last_offset, run.max_timestamp) {
+                let place = buffer_at + data.start..buffer_at + data.end;
+                if !self.take_from_disk(&buffer, place, run.last_offset, run.max_timestamp) {
                     return Step::Done;
                 }
             }
@@ -400,24 +401,24 @@ impl PartitionReader {
 
     /// Takes the wanted batches from a block that was read. Returns whether the reader goes on with
     /// the next block.
-    pub(crate) fn take_block(&mut self, page: &Page, block: &Block) -> bool {
+    pub(crate) fn take_block(&mut self, buffer: &Buffer, block: &Block) -> bool {
         self.used_chunks = true;
         // A search only takes the batches up to its end offset. Other readers look at the rest of
         // the block, so that they get the whole batch in which their end offset lies.
         let end = if self.is_search() { self.end } else { block.next };
         let block = block.within(self.next..end);
-        let place = block.batches(page.bytes());
+        let place = block.batches(buffer.bytes());
         let Goal::Timestamp(wanted) = self.goal else {
             let last_offset = Offset(block.next.0 - 1);
-            return self.take_from_disk(page, place, last_offset, block.max_timestamp);
+            return self.take_from_disk(buffer, place, last_offset, block.max_timestamp);
         };
-        let late = record_batch::batches(&page.bytes()[place.clone()])
+        let late = record_batch::batches(&buffer.bytes()[place.clone()])
             .filter(|(_, batch)| batch.max_timestamp >= wanted || batch.max_timestamp < 0);
         for (range, _) in late {
             let (start, end) = (place.start + range.start, place.start + range.end);
             self.bytes += range.len();
             self.disk_bytes += range.len();
-            self.pieces.push(Piece { page: page.clone(), start, end });
+            self.pieces.push(Piece { buffer: buffer.clone(), start, end });
         }
         self.next = block.next;
         self.bytes == 0
@@ -452,9 +453,9 @@ impl PartitionReader {
             if self.next >= self.end || self.is_satisfied() {
                 break;
             }
-            let (page, at) = cache.find(position).expect("the cache has no gap");
+            let (buffer, at) = cache.find(position).expect("the cache has no gap");
             // The run's timestamp isn't known, so a topic's delay is checked batch by batch.
-            if !self.take_run(page, at..at + bytes as usize, last_offset, i64::MAX) {
+            if !self.take_run(buffer, at..at + bytes as usize, last_offset, i64::MAX) {
                 break;
             }
         }
@@ -478,7 +479,7 @@ impl PartitionReader {
             }
             let entry = group.log.journal.recent(run.entry).expect("recent runs are in the cache");
             let place = run.at as usize..run.at as usize + run.bytes as usize;
-            if !self.take_run(&entry.page, place, run.last_offset, run.max_timestamp) {
+            if !self.take_run(&entry.buffer, place, run.last_offset, run.max_timestamp) {
                 break;
             }
         }
@@ -488,13 +489,13 @@ impl PartitionReader {
     /// Like `take_run`, for a run that was read from the disk or the bucket.
     fn take_from_disk(
         &mut self,
-        page: &Page,
+        buffer: &Buffer,
         place: std::ops::Range<usize>,
         last_offset: Offset,
         max_timestamp: i64,
     ) -> bool {
         let before = self.bytes;
-        let is_whole = self.take_run(page, place, last_offset, max_timestamp);
+        let is_whole = self.take_run(buffer, place, last_offset, max_timestamp);
         self.disk_bytes += self.bytes - before;
         is_whole
     }
@@ -502,7 +503,7 @@ impl PartitionReader {
     /// Takes the wanted batches of a run. Returns false if they didn't all fit.
     fn take_run(
         &mut self,
-        page: &Page,
+        buffer: &Buffer,
         place: std::ops::Range<usize>,
         last_offset: Offset,
         max_timestamp: i64,
@@ -513,7 +514,7 @@ impl PartitionReader {
             self.next = Offset(last_offset.0 + 1);
             return true;
         }
-        let records = &page.bytes()[place.clone()];
+        let records = &buffer.bytes()[place.clone()];
         let start = self.first_wanted(records);
         let room = self.room();
         let mut end = records.len();
@@ -529,7 +530,7 @@ impl PartitionReader {
         if end > start {
             self.bytes += end - start;
             self.pieces.push(Piece {
-                page: page.clone(),
+                buffer: buffer.clone(),
                 start: place.start + start,
                 end: place.start + end,
             });

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::shard::boundary::output::ResponseSlice;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::fetch::context::{FetchContext, moved_place};
 use crate::shard::clients::fetch::job::{Fetch, Job, Named};
 use crate::shard::clients::fetch::progress::FetchPartition;
@@ -18,31 +18,34 @@ use hutong_protocol::model::time::Wallclock;
 
 /// Answers a fetch without any partition.
 pub(crate) fn answer_empty(
-    ticket: Ticket,
+    request_context: RequestContext,
     code: ErrorCode,
     session_id: i32,
     context: &mut FetchContext<'_>,
 ) {
-    let (version, correlation_id) = (ticket.version(), ticket.header.correlation_id);
-    let throttle_ms = context.connections.throttle_ms(ticket.connection());
+    let (version, correlation_id) =
+        (request_context.version(), request_context.header.correlation_id);
+    let throttle_ms = context.connections.throttle_ms(request_context.connection());
     let encoder =
         FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, 0);
     context.connections.traffic.error(FETCH_INDEX, code);
-    context
-        .connections
-        .answer_parts(ticket.id, vec![ResponseSlice::Bytes(encoder.finish(&[]).bytes.into())]);
+    context.connections.answer_parts(
+        request_context.id,
+        vec![ResponseSlice::Bytes(encoder.finish(&[]).bytes.into())],
+    );
 }
 
 /// The response to a finished job.
 pub fn fetch_response(job: &Job, fetch: &Fetch, context: &FetchContext<'_>) -> Vec<ResponseSlice> {
-    let (version, correlation_id) = (fetch.ticket.version(), fetch.ticket.header.correlation_id);
+    let (version, correlation_id) =
+        (fetch.request_context.version(), fetch.request_context.header.correlation_id);
     let topics = fetch.topics.len();
     let (code, session_id) = (ErrorCode::NONE, fetch.session_id);
-    let throttle_ms = context.connections.throttle_ms(fetch.ticket.connection());
+    let throttle_ms = context.connections.throttle_ms(fetch.request_context.connection());
     let mut encoder =
         FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, topics);
     let mut hints: Vec<NodeEndpoint<'_>> = Vec::new();
-    let listener = context.connections.listener(fetch.ticket.connection());
+    let listener = context.connections.listener(fetch.request_context.connection());
     let mut rest = job.progress.parts.iter();
     for (named, count) in &fetch.topics {
         match named {
@@ -207,8 +210,8 @@ impl Response {
             return self.bytes(piece.bytes());
         }
         self.flush_tail();
-        self.parts.push(ResponseSlice::Page {
-            page: piece.page.clone(),
+        self.parts.push(ResponseSlice::Buffer {
+            buffer: piece.buffer.clone(),
             start: piece.start,
             end: piece.end,
         });

@@ -198,7 +198,7 @@ impl FetchSession {
 
     /// Removes the partitions that have no records, no error and no changed offsets from a finished
     /// fetch, and remembers the offsets that the client is told.
-    pub(crate) fn keep_news(
+    pub(crate) fn keep_changed(
         &mut self,
         topics: &mut Vec<(Named, usize)>,
         parts: &mut Vec<FetchPartition>,
@@ -209,11 +209,11 @@ impl FetchSession {
         let mut names = all.iter().flat_map(|(named, count)| repeat_n(named, *count));
         parts.retain(|part| {
             let named = names.next().expect("each part has a topic");
-            let has_news = self.tell((named.clone(), part.partition), part, context, sleepers);
-            if has_news {
+            let has_changed = self.tell((named.clone(), part.partition), part, context, sleepers);
+            if has_changed {
                 push_partition(topics, named);
             }
-            has_news
+            has_changed
         });
     }
 

@@ -93,13 +93,13 @@ impl RecordSource {
                 }
                 reads.bytes += block.read_bytes();
             }
-            let Some(page) = self.blocks.get(&of(block)) else {
+            let Some(buffer) = self.blocks.get(&of(block)) else {
                 part.needs_block = true;
                 reads.waiting += 1;
                 self.blocks.read(of(block), Some(id), context.outputs);
                 return false;
             };
-            let is_whole = reader.take_block(page, &block);
+            let is_whole = reader.take_block(buffer, &block);
             *taken += reader.bytes - before;
             if !is_whole {
                 return false;
@@ -163,9 +163,9 @@ impl RecordSource {
             _ if has_enough(budget, *taken, reads, reader, &block, response_bytes_max) => {}
             None | Some(Cached::Reading) => part.is_cold = true,
             Some(Cached::Lost) => part.lacks_block(),
-            Some(Cached::Intact(page)) => {
+            Some(Cached::Intact(buffer)) => {
                 let before = reader.bytes;
-                let goes_on = reader.take_block(page, &block);
+                let goes_on = reader.take_block(buffer, &block);
                 *taken += reader.bytes - before;
                 reads.bytes += block.read_bytes();
                 reads.has_blocks |= reader.bytes > before;

@@ -57,7 +57,7 @@ impl Sieve {
     fn keep(&mut self, piece: &Piece, part: Range<usize>) {
         if !part.is_empty() {
             let (start, end) = (piece.start + part.start, piece.start + part.end);
-            self.pieces.push(Piece { page: piece.page.clone(), start, end });
+            self.pieces.push(Piece { buffer: piece.buffer.clone(), start, end });
         }
     }
 
@@ -128,7 +128,7 @@ fn aborted_batches(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::page::{Page, align_up};
+    use crate::journal::buffer::{Buffer, align_up};
     use hutong_protocol::model::ids::PartitionKey;
 
     #[test]
@@ -141,7 +141,7 @@ mod tests {
         }
         let (end, mut sieve) = (bytes.len(), Sieve::default());
         bytes.resize(align_up(end), 0);
-        let piece = Piece { page: Page::copy_of(&bytes), start: 0, end };
+        let piece = Piece { buffer: Buffer::copy_of(&bytes), start: 0, end };
         sieve.add(&[piece], Offset(0)..Offset(count as i64), &Partition::new(PartitionKey(1)));
         assert_eq!(sieve.list().len(), FETCH_ABORTED_MAX);
         assert_eq!(sieve.bytes(), FETCH_ABORTED_MAX * MARKER_BYTES);

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use crate::dense::gather::{Gather, Read, SweptBlock};
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::shard::clients::fetch::blocks::BlockOf;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
@@ -31,7 +31,7 @@ pub(crate) struct Sweeps {
     expected: BTreeMap<Name, usize>,
     /// The scattered blocks that wait to be read together, oldest first, each with its list of
     /// runs.
-    listed: Vec<(BlockOf, Page)>,
+    listed: Vec<(BlockOf, Buffer)>,
     /// The bytes of memory that the scattered blocks in `listed` will take once they are read.
     listed_bytes: usize,
     running: BTreeMap<u64, Sweep>,
@@ -44,7 +44,7 @@ pub(crate) struct Sweeps {
 #[derive(Debug)]
 struct Sweep {
     name: Name,
-    gather: Gather<Page>,
+    gather: Gather<Buffer>,
     bytes: usize,
     /// How many disk reads for these scattered blocks are under way.
     reads: usize,
@@ -82,7 +82,7 @@ impl Sweeps {
     }
 
     /// Takes a scattered block's list of runs, which is `None` if it is damaged.
-    pub(crate) fn on_list(&mut self, of: BlockOf, list: Option<Page>) {
+    pub(crate) fn on_list(&mut self, of: BlockOf, list: Option<Buffer>) {
         self.expected.entry(name(&of)).and_modify(|count| *count -= 1);
         self.expected.retain(|_, count| *count > 0);
         if let Some(list) = list {
@@ -139,11 +139,11 @@ impl Sweeps {
         &mut self,
         number: u64,
         read: &Read,
-        page: Option<Page>,
-    ) -> Vec<(BlockOf, Option<Page>)> {
+        buffer: Option<Buffer>,
+    ) -> Vec<(BlockOf, Option<Buffer>)> {
         let sweep = self.running.get_mut(&number).expect("a sweep stays while it has reads");
-        if let Some(page) = &page {
-            sweep.gather.fill(read, page.bytes());
+        if let Some(buffer) = &buffer {
+            sweep.gather.fill(read, buffer.bytes());
         }
         sweep.reads -= 1;
         if sweep.reads > 0 || sweep.next.is_some() {

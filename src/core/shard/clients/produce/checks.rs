@@ -112,8 +112,8 @@ impl<'a> Produce<'a> {
             return Err(held::guard_of(topic));
         }
         if MIRROR {
-            let excerpt = &frame[partition.records.clone().unwrap_or_default()];
-            self.check_mirrored(topic, excerpt)?;
+            let copied_range = &frame[partition.records.clone().unwrap_or_default()];
+            self.check_mirrored(topic, copied_range)?;
             let place = Checked::at(group, slot, placement);
             return Ok((topic, Checked { is_mirrored: true, ..place }));
         }

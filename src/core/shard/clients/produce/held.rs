@@ -16,7 +16,7 @@ use super::checks::find_topic;
 use super::{Produce, Wanted, mirror};
 use crate::metadata::Topic;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::{RequestId, Ticket};
+use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::boundary::schemas::{SchemaOutput, UncheckedBatch, Verdict};
 use crate::shard::clients::fetch::place;
 use crate::shard::log::outcome::ProduceOutcome::{self, Refused};
@@ -73,7 +73,7 @@ struct HeldRequest {
 /// The Produce request of a batch that waits for the check of its schemas.
 #[derive(Clone, Debug)]
 pub(super) struct Origin {
-    pub ticket: Ticket,
+    pub request_context: RequestContext,
     pub frame: Bytes,
     /// When the producer is told to try again. With `acks=0` that is never.
     pub deadline: Time,
@@ -99,7 +99,7 @@ impl Origin {
     /// The id under which the request blocks the later requests of its connection. It isn't the
     /// request's own id, since a request with `acks=0` counts as answered at once.
     fn holder(&self) -> RequestId {
-        RequestId { sequence: u64::MAX, ..self.ticket.id }
+        RequestId { sequence: u64::MAX, ..self.request_context.id }
     }
 }
 
@@ -135,7 +135,10 @@ impl Produce<'_> {
         self.state.has_waiters = true;
         self.connections.hold(origin.holder());
         let new = &mut self.state.held.new;
-        match new.last_mut().filter(|held| held.origin.ticket.id == origin.ticket.id) {
+        match new
+            .last_mut()
+            .filter(|held| held.origin.request_context.id == origin.request_context.id)
+        {
             Some(held) => held.batches.push(batch),
             None => new.push(HeldRequest {
                 origin: origin.clone(),
@@ -196,7 +199,7 @@ impl Produce<'_> {
         // A producer that has disconnected may have sent this batch and later ones on a new
         // connection, so this copy is dropped.
         let has_hung_up =
-            origin.slot.is_some() && !self.connections.is_open(origin.ticket.connection());
+            origin.slot.is_some() && !self.connections.is_open(origin.request_context.connection());
         if !is_serving || has_hung_up {
             return self.refuse_held(&held, ProduceOutcome::Elsewhere);
         } else if origin.deadline <= now.time {
@@ -236,7 +239,7 @@ impl Produce<'_> {
         partition: &ProducePartition<'_>,
         verdict: Verdict,
     ) -> Result<(), ProduceOutcome> {
-        let Origin { ticket: Ticket { id, header }, frame, slot, .. } = origin;
+        let Origin { request_context: RequestContext { id, header }, frame, slot, .. } = origin;
         let guarded = self.topic_of(request, partition).filter(|topic| topic.config.is_guarded);
         match guarded.map(guard_of) {
             None | Some(ProduceOutcome::Unchecked) => {}
@@ -314,7 +317,7 @@ impl Produce<'_> {
         match origin.slot {
             Some(slot) => self.complete_part(slot, part, outcome),
             // No response could have the error, so the connection is closed, as Kafka does.
-            None => self.connections.close(origin.ticket.connection()),
+            None => self.connections.close(origin.request_context.connection()),
         }
     }
 }
@@ -341,7 +344,7 @@ struct Resumed<'a> {
 
 /// Decodes a held request again.
 fn parts_of(origin: &Origin) -> (ProduceRequest<'_>, Vec<ProducePartition<'_>>) {
-    let request = ProduceRequest::decode(&origin.ticket.header, &origin.frame);
+    let request = ProduceRequest::decode(&origin.request_context.header, &origin.frame);
     let request = request.expect("it was decoded before");
     (request, request.partitions().map_while(Result::ok).collect())
 }

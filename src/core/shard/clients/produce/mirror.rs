@@ -48,13 +48,13 @@ impl Produce<'_> {
     pub(super) fn check_mirrored(
         &self,
         topic: &Topic,
-        excerpt: &[u8],
+        copied_range: &[u8],
     ) -> Result<(), ProduceOutcome> {
         // A mirror bypasses the topic's rules for records, so it needs the right to change these
         // rules.
         let rights = self.sessions.rights_of_writer(self.catalog).for_api(ApiKey::AlterConfigs);
         let denied = |code| Refused(code, "a mirror needs ALTER_CONFIGS on the topic");
         rights.topic(&topic.name).map_err(denied)?;
-        mirror::check(excerpt).map_err(|why| Refused(ErrorCode::INVALID_RECORD, why))
+        mirror::check(copied_range).map_err(|why| Refused(ErrorCode::INVALID_RECORD, why))
     }
 }

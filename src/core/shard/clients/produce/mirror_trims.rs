@@ -22,7 +22,7 @@ pub(super) struct MirrorTrim {
     pub partition: usize,
     pub key: PartitionKey,
     /// The mirror's data for the partition. It has no batches, and only names the new log start.
-    pub excerpt: Bytes,
+    pub copied_range: Bytes,
     pub arrived: Time,
     pub deadline: Time,
     pub answer: ProduceAnswer,
@@ -67,12 +67,19 @@ impl Produce<'_> {
             } else {
                 Err(ProduceOutcome::TimedOut)
             };
-            let MirrorTrim { excerpt, deadline, answer, .. } = trim;
+            let MirrorTrim { copied_range, deadline, answer, .. } = trim;
             match place {
                 Ok(checked) => {
                     let wait_ms = deadline.since(now).as_millis() as u32;
                     let wanted = Wanted { acks: MIRROR_ACKS, wait_ms };
-                    self.enqueue(now, wanted, &excerpt, 0..excerpt.len(), checked, answer);
+                    self.enqueue(
+                        now,
+                        wanted,
+                        &copied_range,
+                        0..copied_range.len(),
+                        checked,
+                        answer,
+                    );
                 }
                 Err(outcome) => self.answer(answer, outcome),
             }

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use slab::Slab;
 
 use crate::metadata::{Catalog, Topic};
-use crate::shard::boundary::request_ids::{RequestId, Ticket};
+use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::connections::{Connections, Direction};
 use crate::shard::clients::produce::answers::{
@@ -348,7 +348,7 @@ impl<'a> Produce<'a> {
                             topic: topic.id,
                             partition: partition.partition as usize,
                             key: checked.key,
-                            excerpt: frame.slice(records),
+                            copied_range: frame.slice(records),
                             arrived: now.time,
                             deadline: now.time.after_ms(wanted.wait_ms),
                             answer,
@@ -358,10 +358,10 @@ impl<'a> Produce<'a> {
                     }
                 }
                 Err(ProduceOutcome::Unchecked) => {
-                    let (ticket, slot) =
-                        (Ticket { id: request_id, header }, (!silent).then_some(slot));
+                    let (request_context, slot) =
+                        (RequestContext { id: request_id, header }, (!silent).then_some(slot));
                     let deadline = slot.map_or(Time::NEVER, |_| now.time.after_ms(wanted.wait_ms));
-                    let origin = Origin { ticket, frame: frame.clone(), deadline, slot };
+                    let origin = Origin { request_context, frame: frame.clone(), deadline, slot };
                     self.hold(&origin, request, part, &partition);
                 }
                 Err(outcome) => {
@@ -398,16 +398,27 @@ impl<'a> Produce<'a> {
         bytes: usize,
     ) {
         if !self.connections.count_records(request_id.connection, Direction::Write, topic, bytes) {
-            self.count_first_write(Ticket { id: request_id, header: *header }, frame, topic, bytes);
+            self.count_first_write(
+                RequestContext { id: request_id, header: *header },
+                frame,
+                topic,
+                bytes,
+            );
         }
     }
 
     #[cold]
     #[inline(never)]
-    fn count_first_write(&mut self, ticket: Ticket, frame: &[u8], topic: &TopicId, bytes: usize) {
-        let connection = ticket.connection();
+    fn count_first_write(
+        &mut self,
+        request_context: RequestContext,
+        frame: &[u8],
+        topic: &TopicId,
+        bytes: usize,
+    ) {
+        let connection = request_context.connection();
         if let Some(client) = self.sessions.client(connection) {
-            self.connections.note_client_id(ticket, frame);
+            self.connections.note_client_id(request_context, frame);
             self.connections.begin_flow(connection, client.user(), Direction::Write, *topic, bytes);
         }
     }

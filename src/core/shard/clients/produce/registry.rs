@@ -7,7 +7,7 @@ use crate::metadata::PartitionPlacement;
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::request_queue::ProduceAnswer;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::mirror::{self, Excerpt, MIRROR_ACKS};
+use hutong_protocol::kafka::mirror::{self, CopiedRange, MIRROR_ACKS};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_MAX, SCHEMA_LOG_TIMEOUT_MS};
 use hutong_protocol::model::time::Now;
@@ -35,15 +35,15 @@ impl Produce<'_> {
         record_batch::set_base_offset_and_epoch(&mut batch, end, -1);
         // The sender's clock may be wrong, and compaction goes by the timestamp.
         record_batch::set_append_time(&mut batch, now.wallclock.0);
-        let mut excerpt = Excerpt::new(end, batch.len());
-        excerpt.add(&batch);
-        let excerpt = excerpt.finish();
-        mirror::check(&excerpt)
+        let mut copied_range = CopiedRange::new(end, batch.len());
+        copied_range.add(&batch);
+        let copied_range = copied_range.finish();
+        mirror::check(&copied_range)
             .map_err(|why| ProduceOutcome::Refused(ErrorCode::INVALID_RECORD, why))?;
         let checked = Checked { is_mirrored: true, ..Checked::at(group, slot, placement) };
         let wanted = Wanted { acks: MIRROR_ACKS, wait_ms: SCHEMA_LOG_TIMEOUT_MS };
         let answer = ProduceAnswer::Registry(number);
-        self.enqueue(now.time, wanted, &excerpt, 0..excerpt.len(), checked, answer);
+        self.enqueue(now.time, wanted, &copied_range, 0..copied_range.len(), checked, answer);
         Ok(())
     }
 }

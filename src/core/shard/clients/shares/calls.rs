@@ -11,7 +11,7 @@ use super::taken::Taken;
 use crate::metadata::access::quota::QuotaKey;
 use crate::queues::{Owner, Refusal, Want};
 use crate::replicated::Caller;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::fetch::{Found, Response};
 use hutong_protocol::kafka::api::api_index;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -39,7 +39,7 @@ pub(super) enum Phase {
 /// A ShareFetch or ShareAcknowledge request that isn't answered yet.
 #[derive(Debug)]
 pub(super) struct Call {
-    pub ticket: Ticket,
+    pub request_context: RequestContext,
     pub group: Rc<str>,
     pub owner: Owner,
     /// The request's partitions, sorted by topic and partition.
@@ -92,7 +92,7 @@ impl Part {
 
 impl Call {
     pub fn is_fetch(&self) -> bool {
-        self.ticket.header.api_key == FETCH_KEY
+        self.request_context.header.api_key == FETCH_KEY
     }
 
     /// Fails the request's partitions in a Raft group. Their acknowledgements may or may not have
@@ -123,13 +123,13 @@ impl Call {
 impl Sharing<'_> {
     pub(super) fn begin_call(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         group: &Option<GroupId>,
     ) -> (Caller, Box<Call>) {
-        self.connections.hold(ticket.id);
+        self.connections.hold(request_context.id);
         self.state.next_caller += 1;
         let call = Call {
-            ticket,
+            request_context,
             group: Rc::from(group.as_ref().map_or("", |id| id)),
             owner: Owner(u64::MAX),
             parts: Vec::new(),
@@ -353,21 +353,23 @@ impl Sharing<'_> {
     }
 
     fn respond(&mut self, call: &mut Call) {
-        let (ticket, connection) = (call.ticket, call.ticket.connection());
+        let (request_context, connection) =
+            (call.request_context, call.request_context.connection());
         // A session that has ended has lost its locks, so its records are left out of the response.
         let is_open = self.state.sessions.get_mut(call.owner).is_some();
         for part in &mut call.parts {
             if is_open { part.taken.seal() } else { part.taken = Taken::new() }
         }
         self.count_reads(call);
-        let has_news = |part: &Part| !part.error.is_none() || part.taken.bytes() > 0;
-        call.parts.retain(|part| part.acknowledged.is_some() || has_news(part));
+        let has_changed = |part: &Part| !part.error.is_none() || part.taken.bytes() > 0;
+        call.parts.retain(|part| part.acknowledged.is_some() || has_changed(part));
         let (key, now) = (QuotaKey::FetchedBytes, self.now.time);
         let bytes = call.parts.iter().map(|part| part.taken.bytes()).sum();
         if self.quotas.spend(connection, key, bytes, now) {
             self.quotas.throttle(connection, key, now, self.connections);
         }
-        let api = api_index(ticket.header.api_key).expect("what isn't offered isn't answered");
+        let api =
+            api_index(request_context.header.api_key).expect("what isn't offered isn't answered");
         let partitions: Vec<_> = call.parts.iter().map(|part| self.in_response(part)).collect();
         let listener = self.connections.listener(connection);
         let mut endpoints: Vec<_> = partitions
@@ -392,14 +394,14 @@ impl Sharing<'_> {
             partitions: &partitions,
             endpoints: &endpoints,
         }
-        .encode(&ticket.header);
+        .encode(&request_context.header);
         let (mut response, mut at) = (Response::new(), 0);
         for splice in &frame.splices {
             response.bytes(&frame.bytes[std::mem::replace(&mut at, splice.at)..splice.at]);
             call.parts[splice.partition_index].taken.write(&mut response);
         }
         response.bytes(&frame.bytes[at..]);
-        self.connections.answer_with(api, ticket.id, response.finish());
+        self.connections.answer_with(api, request_context.id, response.finish());
     }
 
     /// Counts what the client gets of each topic, for the list of clients.
@@ -409,7 +411,7 @@ impl Sharing<'_> {
             if of_topic.iter().any(|part| part.is_read && part.error.is_none()) {
                 let (topic, _) = of_topic[0].named;
                 let bytes = of_topic.iter().map(|part| part.taken.bytes()).sum();
-                context.count_read(call.ticket.connection(), topic, bytes);
+                context.count_read(call.request_context.connection(), topic, bytes);
             }
         }
     }

@@ -48,7 +48,7 @@ impl Sharing<'_> {
     /// Lets a request take all records that it can. Returns the event that it must wait for, or
     /// `None` once it has been through all its partitions or is full.
     pub(super) fn gather(&mut self, caller: Caller, call: &mut Call) -> Option<Phase> {
-        if !self.connections.is_open(call.ticket.connection()) {
+        if !self.connections.is_open(call.request_context.connection()) {
             call.records_left = 0;
         }
         let mut spent = 0;
@@ -63,7 +63,7 @@ impl Sharing<'_> {
                     Some((step, batches)) => self.take_opened(call, step, &batches),
                     None => {
                         let now = self.now.time;
-                        let worker = Worker::new(call.ticket.connection(), &call.group);
+                        let worker = Worker::new(call.request_context.connection(), &call.group);
                         let purpose = ReadFor::Call(caller, worker);
                         let (fetches, mut context) = self.fetching();
                         match fetches.read_for_broker(now, purpose, read, &mut context) {
@@ -97,7 +97,7 @@ impl Sharing<'_> {
             part.error = ErrorCode::UNKNOWN_TOPIC_ID;
         }
         let mut spot = Spot::find(self.catalog, &group, part.named)?;
-        if let Err(code) = self.rights().of(call.ticket.into()).letters(spot.topic) {
+        if let Err(code) = self.rights().of(call.request_context.into()).letters(spot.topic) {
             if part.taken.acquired.is_empty() {
                 part.error = code;
             }
@@ -139,11 +139,11 @@ impl Sharing<'_> {
             call.want = Some(Want::new(self.share_of(&spot, call.records_left), call.has_records));
         }
         let step = self.step_of(&spot, &group, call.want.as_ref()?)?;
-        let stretch_bytes = self.config.memory.queues.stretch_bytes;
+        let delayed_range_bytes = self.config.memory.queues.delayed_range_bytes;
         let bytes_max = match step.kind {
             Kind::Wake => None,
-            Kind::Sift | Kind::Keys => Some(stretch_bytes),
-            _ if step.is_wide => Some(stretch_bytes.min(call.bytes_left)),
+            Kind::Classify | Kind::Keys => Some(delayed_range_bytes),
+            _ if step.is_wide => Some(delayed_range_bytes.min(call.bytes_left)),
             _ => Some(call.bytes_left),
         };
         let read = read(step.offsets.clone(), bytes_max, None);
@@ -293,7 +293,8 @@ impl Sharing<'_> {
             if !live.knows(&step) || covered.is_empty() || spot.config.is_paused {
                 return None;
             }
-            let is_delayed = env.rules.delay_ms > 0 && matches!(step.kind, Kind::New | Kind::Sift);
+            let is_delayed =
+                env.rules.delay_ms > 0 && matches!(step.kind, Kind::New | Kind::Classify);
             let latest = env.now.wallclock.0.saturating_sub(env.rules.delay_ms);
             let is_young = |header: &BatchHeader| {
                 is_delayed && header.max_timestamp > latest && !header.is_control()
@@ -303,8 +304,8 @@ impl Sharing<'_> {
             covered.end = young.map_or(covered.end, |young| young.base_offset);
             let batches = batches.take_while(|batch| !is_young(&batch.header()));
             let goes_on = match step.kind {
-                Kind::Sift | Kind::Wake | Kind::Keys => {
-                    Some(live.sift(env, &step, covered, batches.filter_map(Batch::stored)))
+                Kind::Classify | Kind::Wake | Kind::Keys => {
+                    Some(live.classify(env, &step, covered, batches.filter_map(Batch::stored)))
                 }
                 _ => {
                     let (end, bytes) = screen(live, env, &step, batches.clone());

@@ -10,9 +10,9 @@ use super::Sharing;
 use super::calls::Call;
 use super::spot::{Spot, Start};
 use crate::metadata::{Catalog, Command, Destination, NewLetterTopic};
-use crate::queues::{FirstSpans, Refusal};
+use crate::queues::{FirstRanges, Refusal};
 use crate::replicated::Caller;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::job_fields::{
     Fate, JOBS_TAG, JobList, JobLists, JobState, JobsWanted, LetterTopic, LetterTopics,
@@ -23,10 +23,10 @@ use hutong_protocol::security::acl::ResourceKind;
 
 /// Limits the work for one response. No further queue is added once this many offset ranges were
 /// examined.
-const SPANS_PER_RESPONSE: usize = 10_000;
+const RANGES_PER_RESPONSE: usize = 10_000;
 /// The work of finding a queue's dead-letter topic, counted in examined offset ranges. It can be
 /// this high if the topic doesn't exist yet.
-const SPANS_PER_OUTLOOK: usize = 1_000;
+const RANGES_PER_OUTLOOK: usize = 1_000;
 
 const NOT_YET: Refusal = (ErrorCode::LEADER_NOT_AVAILABLE, "The bookmark isn't ready: try again.");
 const INVALID: Refusal = (ErrorCode::INVALID_REQUEST, "Only a bookmark takes sent letters.");
@@ -45,11 +45,11 @@ pub(super) type Namers<'a> = BTreeMap<&'a str, usize>;
 impl<'a> Sharing<'a> {
     /// Answers a DescribeShareGroupOffsets request that asks for the unfinished records of queues.
     /// A malformed request gets no list.
-    pub(super) fn tell_jobs(&mut self, ticket: Ticket, field: &[u8]) {
+    pub(super) fn tell_jobs(&mut self, request_context: RequestContext, field: &[u8]) {
         let (mut lists, mut outlooks, mut work) = (JobLists::default(), Outlooks::new(), 0);
-        if let Ok(JobsWanted { queues, from, spans }) = JobsWanted::decode(field) {
+        if let Ok(JobsWanted { queues, from, ranges }) = JobsWanted::decode(field) {
             for named in queues.partitions {
-                let first = FirstSpans::new(from, spans.into());
+                let first = FirstRanges::new(from, ranges.into());
                 let spot = self.rights().group(&queues.group).and_then(|()| {
                     let spot = Spot::find(self.catalog, &queues.group, named);
                     let spot = spot.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
@@ -57,18 +57,18 @@ impl<'a> Sharing<'a> {
                 });
                 let list = spot.and_then(|spot| self.jobs(&spot, first, &mut outlooks, &mut work));
                 lists.0.push(list);
-                if work >= SPANS_PER_RESPONSE {
+                if work >= RANGES_PER_RESPONSE {
                     break;
                 }
             }
         }
-        self.answer_with_field(ticket, JOBS_TAG, &lists.encode());
+        self.answer_with_field(request_context, JOBS_TAG, &lists.encode());
     }
 
     fn jobs(
         &mut self,
         spot: &Spot<'_>,
-        mut first: FirstSpans,
+        mut first: FirstRanges,
         outlooks: &mut Outlooks,
         work: &mut usize,
     ) -> Result<JobList, ErrorCode> {
@@ -92,14 +92,14 @@ impl<'a> Sharing<'a> {
         };
         *work += first.offered;
         let outlook = outlooks.entry((spot.topic.id, spot.place.group)).or_insert_with(|| {
-            *work += SPANS_PER_OUTLOOK;
+            *work += RANGES_PER_OUTLOOK;
             self.outlook(spot)
         });
         let (fate, obstacle) = outlook.clone();
         let lacks_space = is_full && matches!(fate, Fate::Letter(_));
-        let ((spans, has_more), rules) = (first.finish(), env.rules);
+        let ((ranges, has_more), rules) = (first.finish(), env.rules);
         Ok(JobList {
-            spans,
+            ranges,
             has_more,
             end: env.end,
             now: self.now.wallclock.0,

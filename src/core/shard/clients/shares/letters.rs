@@ -117,7 +117,7 @@ impl<'a> Sharing<'a> {
         }
         let command = Command::AddPartitionIn { id: topic.id, group };
         self.catalog.check(&command).map_err(|why| format!("topic {name} can't grow. {why}"))?;
-        if self.state.upkeep.proposed.insert((topic.id, group)) {
+        if self.state.maintenance.proposed.insert((topic.id, group)) {
             self.state.proposals.push(command);
             let line = format!(
                 "topic {name} gets a partition in Raft group {group}, for the dead letters of \
@@ -133,22 +133,22 @@ impl<'a> Sharing<'a> {
     pub(super) fn write_letters(&mut self, raft_group: RaftGroupId) -> bool {
         for _ in 0..LETTER_BATCHES_PER_TURN {
             let log = &mut self.groups.get_mut(raft_group).expect("it has a leader").log;
-            let upkeep = &mut self.state.upkeep;
+            let maintenance = &mut self.state.maintenance;
             let leader = log.leaders.queues.leader.as_deref().expect("it has a leader");
             if !leader.has_dying()
                 || self.config.is_frozen
                 || leader.is_far_ahead()
                 || log.refuses_records(0)
-                || upkeep.reading.contains(&raft_group)
+                || maintenance.reading.contains(&raft_group)
             {
                 return false;
             }
             let leader = log.leaders.queues.leader.as_mut().expect("it has a leader");
-            upkeep.last_written = leader.take_dying(upkeep.last_written);
-            let id = upkeep.last_written.expect("it has one");
+            maintenance.last_written = leader.take_dying(maintenance.last_written);
+            let id = maintenance.last_written.expect("it has one");
             match self.read_dying(id) {
                 Some(Some(found)) => self.on_dying_found(raft_group, id, found),
-                Some(None) => drop(self.state.upkeep.reading.insert(raft_group)),
+                Some(None) => drop(self.state.maintenance.reading.insert(raft_group)),
                 None => self.leader(raft_group).expect("it has a leader").block(id),
             }
         }
@@ -191,7 +191,7 @@ impl<'a> Sharing<'a> {
         id: QueueId,
         found: Result<Found, ErrorCode>,
     ) {
-        self.state.upkeep.reading.remove(&raft_group);
+        self.state.maintenance.reading.remove(&raft_group);
         // The bucket is slow, but its read goes on. The queue is retried right after the other
         // queues. If it were blocked until a later retry, the data would have left the cache again
         // by then.

@@ -18,7 +18,7 @@ use super::Sharing;
 use crate::metadata::{Catalog, Command, ShareChange, name};
 use crate::queues::Refusal;
 use crate::queues::members::{CoordinatorStart, Heartbeat, Member, Members};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::admin::error_code;
 use crate::shard::log::Log;
@@ -129,7 +129,7 @@ impl Sharing<'_> {
     /// Answers a ShareGroupHeartbeat request.
     pub(crate) fn share_heartbeat(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         client_id: &str,
         request: &ShareGroupHeartbeatRequest,
     ) {
@@ -138,10 +138,12 @@ impl Sharing<'_> {
             response.with_error_message(Some(text(&why)))
         };
         let response = match self.check_heartbeat(request) {
-            Ok(topics) => self.beat(ticket, client_id, request, topics).unwrap_or_else(refused),
+            Ok(topics) => {
+                self.beat(request_context, client_id, request, topics).unwrap_or_else(refused)
+            }
             Err((code, why)) => refused((code, why.to_owned())),
         };
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     /// Validates a heartbeat, and checks the client's rights. Returns the topics that it subscribes
@@ -178,7 +180,7 @@ impl Sharing<'_> {
 
     fn beat(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         client_id: &str,
         request: &ShareGroupHeartbeatRequest,
         topics: Option<Vec<String>>,
@@ -186,8 +188,10 @@ impl Sharing<'_> {
         let (catalog, group, id) = (self.catalog, request.group_id.as_str(), &request.member_id);
         let (config, epoch) = (catalog.group_configs().of_share(group), request.member_epoch);
         let response = ShareGroupHeartbeatResponse::default().with_member_id(Some(id.clone()));
-        let (until, host) =
-            (self.now.time.after_ms(config.session_ms), self.connections.host(ticket.connection()));
+        let (until, host) = (
+            self.now.time.after_ms(config.session_ms),
+            self.connections.host(request_context.connection()),
+        );
         let members =
             &mut self.leader(catalog.coordinator_of(group)).expect("it was routed").members;
         if epoch == CLOSING_EPOCH {
@@ -249,7 +253,7 @@ impl Sharing<'_> {
     /// Answers a ShareGroupDescribe request.
     pub(crate) fn describe_share_groups(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &ShareGroupDescribeRequest,
     ) {
         let mut named = BTreeSet::new();
@@ -263,7 +267,7 @@ impl Sharing<'_> {
             described.with_group_id(id.clone()).with_authorized_operations(allowed)
         });
         let response = ShareGroupDescribeResponse::default().with_groups(groups.collect());
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     fn describe(&self, id: &str) -> Result<DescribedGroup, Refusal> {

@@ -10,12 +10,12 @@
 //! - `requests`: checks the two requests, and carries out their acknowledgements
 //! - `calls`: a request from its start to its response
 //! - `gather`, `taken`, `opened`: read and acquire records, and make slices of large batches
-//! - `upkeep`, `letters`: expired locks, deleted subscriptions, and dead letters
+//! - `maintenance`, `letters`: expired locks, deleted subscriptions, and dead letters
 //! - `survey`: samples each queue for the metrics and the log
 //! - `members`: ShareGroupHeartbeat and ShareGroupDescribe
 //! - `offsets`: DescribeShareGroupOffsets
 //! - `jobs`: lists unfinished jobs for operators, and records which dead letters were sent back
-//! - `images`: exports snapshots of queues to a mirror, and imports them from one
+//! - `snapshots`: exports snapshots of queues to a mirror, and imports them from one
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -39,27 +39,27 @@ use calls::Call;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::time::{Now, Time};
 use lines::Lines;
+use maintenance::Maintenance;
 use offsets::Questions;
 use opened::Opened;
 use sessions::ShareSessions;
 use survey::Survey;
-use upkeep::Upkeep;
 
 mod calls;
 mod gather;
-mod images;
 mod jobs;
 mod letters;
 mod lines;
+mod maintenance;
 mod members;
 mod offsets;
 mod opened;
 mod requests;
 mod sessions;
+mod snapshots;
 mod spot;
 mod survey;
 mod taken;
-mod upkeep;
 
 pub(crate) use members::{check_empty, is_share_group};
 pub(crate) use spot::Spot;
@@ -93,7 +93,7 @@ pub(crate) struct Shares {
     /// at which that change may be proposed again.
     preparing: BTreeMap<(TopicId, u64), Time>,
     questions: Questions,
-    upkeep: Upkeep,
+    maintenance: Maintenance,
     survey: Survey,
 }
 
@@ -133,7 +133,7 @@ impl Shares {
             subscribing: BTreeMap::new(),
             preparing: BTreeMap::new(),
             questions: Questions::default(),
-            upkeep: Upkeep::default(),
+            maintenance: Maintenance::default(),
             survey: Survey::default(),
         }
     }
@@ -170,7 +170,7 @@ impl Shares {
             self.questions.next_deadline(),
             self.survey.next_deadline(),
         ];
-        of_leaders.chain(own.into_iter().flatten()).fold(self.upkeep.next_sweep, Time::min)
+        of_leaders.chain(own.into_iter().flatten()).fold(self.maintenance.next_sweep, Time::min)
     }
 }
 

@@ -17,7 +17,7 @@ use crate::queues::QueueId;
 use crate::queues::message::{Asked, Message, QUEUES_PER_MESSAGE};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{Output, ResponseSlice};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::api::api_index;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::job_fields::{JOBS_TAG, LETTERS_TAG};
@@ -75,7 +75,7 @@ struct ResponseSlot {
 
 #[derive(Debug)]
 struct Question {
-    ticket: Ticket,
+    request_context: RequestContext,
     /// A Raft group that this shard leads. The partitions' leaders address their answers to it.
     from: RaftGroupId,
     groups: Vec<GroupOffsets>,
@@ -102,17 +102,17 @@ impl Sharing<'_> {
     /// Handles a DescribeShareGroupOffsets request.
     pub(crate) fn describe_share_offsets(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         request: &DescribeShareGroupOffsetsRequest,
     ) {
         if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
-            return self.tell_images(ticket, field);
+            return self.tell_state_snapshots(request_context, field);
         } else if let Some(field) = request.unknown_tagged_fields.get(&JOBS_TAG) {
-            return self.tell_jobs(ticket, field);
+            return self.tell_jobs(request_context, field);
         }
         let wants_letters = request.unknown_tagged_fields.contains_key(&LETTERS_TAG);
         let mut question = Question {
-            ticket,
+            request_context,
             from: RaftGroupId(0),
             groups: Vec::new(),
             open: BTreeMap::new(),
@@ -133,16 +133,26 @@ impl Sharing<'_> {
             question.groups.push(GroupOffsets { id, error, topics, letters });
             self.open_queues(&mut question);
         }
-        self.connections.hold(ticket.id);
+        self.connections.hold(request_context.id);
         self.state.questions.waiting.insert(self.random.next_u64(), question);
     }
 
     /// Answers a DescribeShareGroupOffsets request with nothing but one tagged field.
-    pub(super) fn answer_with_field(&mut self, ticket: Ticket, tag: i32, field: &[u8]) {
-        let api = api_index(ticket.header.api_key).expect("what isn't offered isn't answered");
-        let throttle_ms = self.connections.throttle_ms(ticket.connection());
-        let frame = field_response(&ticket.header, throttle_ms, tag, field);
-        self.connections.answer_with(api, ticket.id, vec![ResponseSlice::Bytes(frame.into())]);
+    pub(super) fn answer_with_field(
+        &mut self,
+        request_context: RequestContext,
+        tag: i32,
+        field: &[u8],
+    ) {
+        let api =
+            api_index(request_context.header.api_key).expect("what isn't offered isn't answered");
+        let throttle_ms = self.connections.throttle_ms(request_context.connection());
+        let frame = field_response(&request_context.header, throttle_ms, tag, field);
+        self.connections.answer_with(
+            api,
+            request_context.id,
+            vec![ResponseSlice::Bytes(frame.into())],
+        );
     }
 
     /// The partitions that a request asks about, still without their state. Their number is
@@ -240,14 +250,19 @@ impl Sharing<'_> {
     fn answer_finished(&mut self) {
         let is_over =
             |_: &u64, question: &mut Question| question.open.is_empty() || question.asks > ASKS_MAX;
-        for (_, Question { ticket, groups, .. }) in
+        for (_, Question { request_context, groups, .. }) in
             self.state.questions.waiting.extract_if(.., is_over)
         {
-            let api = api_index(ticket.header.api_key).expect("what isn't offered isn't answered");
+            let api = api_index(request_context.header.api_key)
+                .expect("what isn't offered isn't answered");
             groups.iter().for_each(|group| self.connections.traffic.error(api, group.error));
-            let throttle_ms = self.connections.throttle_ms(ticket.connection());
-            let frame = offsets_response(&ticket.header, throttle_ms, &groups);
-            self.connections.answer_with(api, ticket.id, vec![ResponseSlice::Bytes(frame.into())]);
+            let throttle_ms = self.connections.throttle_ms(request_context.connection());
+            let frame = offsets_response(&request_context.header, throttle_ms, &groups);
+            self.connections.answer_with(
+                api,
+                request_context.id,
+                vec![ResponseSlice::Bytes(frame.into())],
+            );
         }
     }
 

@@ -13,7 +13,7 @@ use crate::metadata::PartitionPlacement;
 use crate::metadata::access::quota::QuotaKey;
 use crate::queues::{AcknowledgementBatch, Owner, Refusal, acknowledgements};
 use crate::replicated::Caller;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::fetch::place;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::next_session_epoch;
@@ -56,19 +56,19 @@ impl Sharing<'_> {
     /// Handles a ShareFetch request.
     pub(crate) fn share_fetch(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         flags: Flags,
         request: &ShareFetchRequest,
     ) {
         let (said, epoch) = (said!(request), request.share_session_epoch);
-        let (caller, mut call) = self.begin_call(ticket, &request.group_id);
+        let (caller, mut call) = self.begin_call(request_context, &request.group_id);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u32;
         call.deadline = self.now.time.after_ms(wait_ms);
         call.from_start = request.unknown_tagged_fields.contains_key(&FROM_START_TAG);
         let session = self
             .check_names(&request.group_id, &request.member_id)
             .and_then(|names| check_fetch(request, flags, &said).map(|()| names))
-            .and_then(|names| self.session_for(ticket, names, epoch));
+            .and_then(|names| self.session_for(request_context, names, epoch));
         let owner = match session {
             Ok(owner) => owner,
             Err(refusal) => return self.refuse(caller, call, refusal, refusal == TOO_MANY),
@@ -94,11 +94,11 @@ impl Sharing<'_> {
     /// Handles a ShareAcknowledge request.
     pub(crate) fn share_acknowledge(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         flags: Flags,
         request: &ShareAcknowledgeRequest,
     ) {
-        let (caller, mut call) = self.begin_call(ticket, &request.group_id);
+        let (caller, mut call) = self.begin_call(request_context, &request.group_id);
         if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
             return self.import_all(caller, call, field);
         } else if let Some(field) = request.unknown_tagged_fields.get(&SENT_TAG) {
@@ -112,7 +112,7 @@ impl Sharing<'_> {
                     ErrorCode::INVALID_SHARE_SESSION_EPOCH,
                     "Only ShareFetch opens a session.",
                 )),
-                epoch => self.session_for(ticket, names, epoch),
+                epoch => self.session_for(request_context, names, epoch),
             });
         match session {
             Ok(owner) => call.owner = owner,
@@ -138,7 +138,7 @@ impl Sharing<'_> {
     /// Opens or finds a request's share session, checks its epoch, and increments it.
     fn session_for(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         (group, member): (&str, &str),
         epoch: i32,
     ) -> Result<Owner, Refusal> {
@@ -147,7 +147,7 @@ impl Sharing<'_> {
             (None, OPENING_EPOCH) if sessions.count() >= SHARE_SESSIONS_MAX => {
                 return Err(TOO_MANY);
             }
-            (_, OPENING_EPOCH) => sessions.open(group, member, ticket.connection()),
+            (_, OPENING_EPOCH) => sessions.open(group, member, request_context.connection()),
             (Some(owner), _) => owner,
             (None, _) => {
                 let why = "The member has no share session here: open one with epoch 0.";
@@ -304,7 +304,7 @@ impl Sharing<'_> {
             }
         }
         call.parts.sort_by_key(|part| part.named);
-        let (connection, now) = (call.ticket.connection(), self.now.time);
+        let (connection, now) = (call.request_context.connection(), self.now.time);
         if self.quotas.must_wait_to_fetch(connection, now) {
             return self.quotas.throttle(connection, QuotaKey::FetchedBytes, now, self.connections);
         }

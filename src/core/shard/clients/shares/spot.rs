@@ -225,25 +225,25 @@ impl<'a> Spot<'a> {
             (log.stores.queues.get(self.id)?, log.partitions.by_key(self.place.key)?);
         let (leader, env) = (log.leaders.queues.leader.as_ref()?, self.env(log, now)?);
         let live = leader.live(self.id);
-        let census = live.map_or_else(
-            || leader.load(self.id, stored, &env).census(&env),
-            |live| live.census(&env),
+        let counts = live.map_or_else(
+            || leader.load(self.id, stored, &env).count_records(&env),
+            |live| live.count_records(&env),
         );
         let (start, end) = (within(partition, stored.start()), partition.records_end().0);
         // Deleted records only leave the committed state with the leader's next change, so the lag
         // is capped by the records that still exist.
-        let lag = stored.lag(end).min((end - start).max(0) + census.dying);
+        let lag = stored.lag(end).min((end - start).max(0) + counts.dying);
         let oldest = if lag > 0 { live.and_then(|live| live.oldest) } else { None };
         let age_ms = oldest.map_or(0, |oldest| {
             let at = if oldest.offset == start { now.wallclock.0 } else { oldest.seen_at };
             at.saturating_sub(oldest.timestamp).max(0)
         });
-        let (ready, waiting) = (census.ready.min(lag), census.waiting.min(lag));
+        let (ready, waiting) = (counts.ready.min(lag), counts.waiting.min(lag));
         let held = match live {
             Some(live) if lag > 0 && self.may_hold() => (live.expired_until - start).max(0),
             _ => 0,
         };
-        Some(QueueState { start, lag, ready, waiting, age_ms, held, ..census })
+        Some(QueueState { start, lag, ready, waiting, age_ms, held, ..counts })
     }
 
     /// Whether the queue reports how many expired records are only kept because it hasn't finished

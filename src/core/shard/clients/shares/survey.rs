@@ -174,7 +174,7 @@ impl Sharing<'_> {
                 return 0;
             };
             let (bytes, rest) = live.count(env, count, found.covered.end, found.batches());
-            survey.bytes += bytes.max(env.bounds.stretch_bytes);
+            survey.bytes += bytes.max(env.bounds.delayed_range_bytes);
             if let Some(rest) = rest
                 && survey.bytes < QUEUE_BYTES_MAX
             {
@@ -230,14 +230,15 @@ fn of_hold(QueueState { held, start, .. }: QueueState) -> String {
 }
 
 fn of_bound(bound: Bound, bounds: QueueBounds) -> String {
-    let QueueBounds { unfinished, stretches, places, .. } = bounds;
+    let QueueBounds { unfinished, delayed_ranges, places, .. } = bounds;
     let why = match bound {
         Bound::Unfinished => format!(
             "{unfinished} records wait for a retry, their time, their key or a dead letter: mend \
              what fails, or add partitions"
         ),
-        Bound::Stretches => format!(
-            "its delayed records lie in {stretches} stretches: give long delays their own topic"
+        Bound::DelayedRanges => format!(
+            "its delayed records lie in {delayed_ranges} stretches: give long delays their own \
+             topic"
         ),
         Bound::Shared => format!(
             "the queues of its Raft group keep track of {places} waiting records or ranges: mend \

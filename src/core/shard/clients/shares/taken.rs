@@ -288,7 +288,7 @@ impl Delivery<'_, '_> {
                     Some(open) => Carrier::Opened(open),
                     None => {
                         let (start, end) = (piece.start + place.start, piece.start + place.end);
-                        Carrier::Whole(Piece { page: piece.page.clone(), start, end })
+                        Carrier::Whole(Piece { buffer: piece.buffer.clone(), start, end })
                     }
                 }
             }

@@ -14,7 +14,7 @@ use super::Transacting;
 use super::codes::code_of;
 use super::waiting::{Reply, Waiting};
 use crate::metadata::PartitionPlacement;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::transactions::Producer;
 use hutong_protocol::kafka::admin_fields::began_of;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -53,7 +53,7 @@ impl Aborting {
 
 impl Transacting<'_> {
     /// Handles a WriteTxnMarkers request.
-    pub fn abort(&mut self, ticket: Ticket, request: &WriteTxnMarkersRequest) {
+    pub fn abort(&mut self, request_context: RequestContext, request: &WriteTxnMarkersRequest) {
         let (allowed, mut aborting) = (self.rights.cluster(), Aborting::default());
         for marker in &request.markers {
             let producer = Producer { id: marker.producer_id.0, epoch: marker.producer_epoch };
@@ -65,7 +65,13 @@ impl Transacting<'_> {
             let topics = marker.topics.iter().map(|topic| {
                 let partitions = topic.partition_indexes.iter().map(|number| {
                     let asked = allowed.and_then(|()| {
-                        self.abort_in(&topic.name, *number, producer, start, &ticket.header)
+                        self.abort_in(
+                            &topic.name,
+                            *number,
+                            producer,
+                            start,
+                            &request_context.header,
+                        )
                     });
                     aborting.asked.push(asked.map(|group| (group, producer.id)));
                     WritableTxnMarkerPartitionResult::default().with_partition_index(*number)
@@ -80,7 +86,7 @@ impl Transacting<'_> {
         aborting.is_done = aborting.asked.iter().flatten().map(|abort| (*abort, false)).collect();
         let missing = aborting.is_done.keys().map(|(group, _)| *group).collect();
         let (reply, until) = (Reply::Abort(aborting), self.now.time.after_ms(TRANSACTION_WAIT_MS));
-        self.wait_or_respond(Waiting { ticket, reply, missing, until });
+        self.wait_or_respond(Waiting { request_context, reply, missing, until });
     }
 
     /// Aborts a producer's open transaction. With `start`, only if it begins at that offset.

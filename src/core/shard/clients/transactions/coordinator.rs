@@ -15,7 +15,7 @@ use super::Transacting;
 use super::codes::protocol_of;
 use super::waiting::{Attempt, Reply, Waiting};
 use crate::metadata::PartitionPlacement;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::fetch::place;
 use crate::shard::clients::producer_ids::BLOCK_WAIT_MAX;
 use crate::transactions::{Caller, EndRequest, Enrolment, Part, Producer, Protocol};
@@ -47,7 +47,7 @@ impl Transacting<'_> {
     /// Handles an InitProducerId request that names a transactional id.
     pub fn init(
         &mut self,
-        attempt @ Attempt { ticket, .. }: Attempt<'_>,
+        attempt @ Attempt { request_context, .. }: Attempt<'_>,
         id: &str,
         request: &InitProducerIdRequest,
     ) {
@@ -62,7 +62,7 @@ impl Transacting<'_> {
         });
         let coordinator = match routed {
             Ok(coordinator) => coordinator,
-            Err(code) => return self.respond(ticket, Reply::Init, Err(code)),
+            Err(code) => return self.respond(request_context, Reply::Init, Err(code)),
         };
         let Some(caller) = self.wait_with_id(attempt, Reply::Init, coordinator, id) else {
             return;
@@ -75,37 +75,52 @@ impl Transacting<'_> {
     }
 
     /// Handles an EndTxn request.
-    pub fn end(&mut self, attempt @ Attempt { ticket, .. }: Attempt<'_>, request: &EndTxnRequest) {
-        let (id, protocol) = (request.transactional_id.as_str(), protocol_of(&ticket.header));
+    pub fn end(
+        &mut self,
+        attempt @ Attempt { request_context, .. }: Attempt<'_>,
+        request: &EndTxnRequest,
+    ) {
+        let (id, protocol) =
+            (request.transactional_id.as_str(), protocol_of(&request_context.header));
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
         let coordinator = match self.route_recorded(id, Some(producer)) {
             Ok(coordinator) => coordinator,
-            Err(code) => return self.respond(ticket, Reply::End, Err(code)),
+            Err(code) => return self.respond(request_context, Reply::End, Err(code)),
         };
         if self.now.time < self.state.held_until {
-            return self.respond(ticket, Reply::End, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
+            return self.respond(
+                request_context,
+                Reply::End,
+                Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
+            );
         }
-        if protocol == Protocol::V1 && self.shuts_out(ticket, coordinator, id, producer) {
+        if protocol == Protocol::V1 && self.shuts_out(request_context, coordinator, id, producer) {
             return;
         }
-        if ticket.version() < REPEATS_END_FROM && self.watches(attempt, coordinator, id, producer) {
+        if request_context.version() < REPEATS_END_FROM
+            && self.watches(attempt, coordinator, id, producer)
+        {
             return;
         }
         let Some(caller) = self.wait_with_id(attempt, Reply::End, coordinator, id) else {
             return;
         };
-        let (connection, commit) = (ticket.connection(), request.committed);
+        let (connection, commit) = (request_context.connection(), request.committed);
         let began = began_of(&request.unknown_tagged_fields).map(Wallclock);
         let end = EndRequest { id, producer, connection, commit, protocol, began };
         self.with(coordinator, |leader, context| leader.end(caller, end, context));
     }
 
     /// Handles an AddPartitionsToTxn request. If one partition is refused, none is added.
-    pub fn add_partitions(&mut self, ticket: Ticket, request: &AddPartitionsToTxnRequest) {
+    pub fn add_partitions(
+        &mut self,
+        request_context: RequestContext,
+        request: &AddPartitionsToTxnRequest,
+    ) {
         let id = request.v3_and_below_transactional_id.as_str();
         let routed = self.route_recorded(id, None);
         let (mut coordinator, mut parts) = (routed, BTreeSet::new());
-        let mut unmoved_at = self.gate.evidence(self.now).map(|evidence| evidence.at());
+        let mut unmoved_at = self.read_barrier.proof(self.now).map(|proof| proof.at());
         let topics = request.v3_and_below_topics.iter().map(|topic| {
             let allowed = routed.and_then(|_| self.rights.topic(&topic.name));
             let partitions = topic.partitions.iter().map(|number| {
@@ -129,11 +144,15 @@ impl Transacting<'_> {
         let epoch = request.v3_and_below_producer_epoch;
         let producer = Producer { id: request.v3_and_below_producer_id.0, epoch };
         let added = Added { id, producer, parts, unmoved_at };
-        self.add(ticket, Reply::AddPartitions(response), coordinator, added);
+        self.add(request_context, Reply::AddPartitions(response), coordinator, added);
     }
 
     /// Handles an AddOffsetsToTxn request.
-    pub fn add_offsets(&mut self, ticket: Ticket, request: &AddOffsetsToTxnRequest) {
+    pub fn add_offsets(
+        &mut self,
+        request_context: RequestContext,
+        request: &AddOffsetsToTxnRequest,
+    ) {
         let id = request.transactional_id.as_str();
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
         let coordinator = self.route_recorded(id, None);
@@ -142,27 +161,34 @@ impl Transacting<'_> {
         let group = self.catalog.coordinator_of(&request.group_id);
         let parts = BTreeSet::from([(group, Part::Offsets(group))]);
         let added = Added { id, producer, parts, unmoved_at: Some(self.now.time) };
-        self.add(ticket, Reply::AddOffsets, coordinator, added);
+        self.add(request_context, Reply::AddOffsets, coordinator, added);
     }
 
     fn add(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         reply: Reply,
         coordinator: Result<RaftGroupId, ErrorCode>,
         Added { id, producer, parts, unmoved_at }: Added<'_>,
     ) {
         let coordinator = match coordinator {
-            Ok(coordinator) if self.shuts_out(ticket, coordinator, id, producer) => return,
+            Ok(coordinator) if self.shuts_out(request_context, coordinator, id, producer) => return,
             Ok(coordinator) => coordinator,
-            Err(code) => return self.respond(ticket, reply, Err(code)),
+            Err(code) => return self.respond(request_context, reply, Err(code)),
         };
         let (mut groups, parts): (Vec<RaftGroupId>, Vec<Part>) = parts.into_iter().unzip();
         groups.dedup();
-        let caller = self.wait_for(coordinator, ticket, reply);
+        let caller = self.wait_for(coordinator, request_context, reply);
         let enrolment = Enrolment { id, producer, protocol: Protocol::V1, parts: &parts };
         self.with(coordinator, |leader, context| {
-            leader.add(caller, ticket.connection(), &enrolment, groups, unmoved_at, context.now)
+            leader.add(
+                caller,
+                request_context.connection(),
+                &enrolment,
+                groups,
+                unmoved_at,
+                context.now,
+            )
         });
     }
 
@@ -202,12 +228,12 @@ impl Transacting<'_> {
     /// request was stale.
     fn shuts_out(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         coordinator: RaftGroupId,
         id: &str,
         producer: Producer,
     ) -> bool {
-        let connection = ticket.connection();
+        let connection = request_context.connection();
         let is_late =
             self.leader(coordinator).is_some_and(|leader| leader.is_late(id, producer, connection));
         if is_late {
@@ -222,12 +248,12 @@ impl Transacting<'_> {
     /// request waits.
     fn watches(
         &mut self,
-        Attempt { ticket, frame, resumed }: Attempt<'_>,
+        Attempt { request_context, frame, resumed }: Attempt<'_>,
         coordinator: RaftGroupId,
         id: &str,
         producer: Producer,
     ) -> bool {
-        let (connection, has_waited) = (ticket.connection(), resumed.is_some());
+        let (connection, has_waited) = (request_context.connection(), resumed.is_some());
         let Some(leader) =
             self.leader(coordinator).filter(|leader| leader.doubts(id, producer, connection))
         else {
@@ -238,14 +264,19 @@ impl Transacting<'_> {
             return false;
         }
         let (reply, until) = (Reply::Watch(frame.clone()), self.now.time.after_ms(CLOSE_WAIT_MS));
-        let waiting = Waiting { ticket, reply, missing: vec![coordinator], until };
+        let waiting = Waiting { request_context, reply, missing: vec![coordinator], until };
         self.state.wait(waiting, self.connections);
         true
     }
 
-    fn wait_for(&mut self, coordinator: RaftGroupId, ticket: Ticket, reply: Reply) -> Caller {
+    fn wait_for(
+        &mut self,
+        coordinator: RaftGroupId,
+        request_context: RequestContext,
+        reply: Reply,
+    ) -> Caller {
         let (missing, until) = (vec![coordinator], self.now.time.after_ms(TRANSACTION_WAIT_MS));
-        self.state.wait(Waiting { ticket, reply, missing, until }, self.connections)
+        self.state.wait(Waiting { request_context, reply, missing, until }, self.connections)
     }
 
     /// Like `wait_for`, unless the request needs a new producer id and the shard has none left.
@@ -253,7 +284,7 @@ impl Transacting<'_> {
     /// none either.
     fn wait_with_id(
         &mut self,
-        Attempt { ticket, frame, resumed }: Attempt<'_>,
+        Attempt { request_context, frame, resumed }: Attempt<'_>,
         reply: Reply,
         coordinator: RaftGroupId,
         id: &str,
@@ -262,15 +293,15 @@ impl Transacting<'_> {
         let needs_one =
             self.leader(coordinator).is_some_and(|leader| leader.needs_producer_id(id, is_init));
         if !needs_one || self.producer_ids.has_one() {
-            return Some(self.wait_for(coordinator, ticket, reply));
+            return Some(self.wait_for(coordinator, request_context, reply));
         }
         self.producer_ids.want_block();
         if resumed.is_some() {
-            self.respond(ticket, reply, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
+            self.respond(request_context, reply, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
         } else {
             let reply = Reply::Resume(frame.clone(), Vec::new());
             let (missing, until) = (Vec::new(), self.now.time + BLOCK_WAIT_MAX);
-            let waiting = Waiting { ticket, reply, missing, until };
+            let waiting = Waiting { request_context, reply, missing, until };
             let caller = self.state.wait(waiting, self.connections);
             self.state.without_id.push(caller);
         }

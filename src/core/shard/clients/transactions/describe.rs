@@ -17,7 +17,7 @@ use super::{Transacting, text};
 use crate::coordinator::modern::pattern::{Pattern, WORK_MAX};
 use crate::metadata::{Catalog, PartitionPlacement};
 use crate::partition::producers::NO_MARKER;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::access::rights::Rights;
 use crate::transactions::{Part, Phase, StoredId};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -76,9 +76,9 @@ impl Describing {
         mut self,
         catalog: &Catalog,
         rights: Rights<'_>,
-        ticket: Ticket,
+        request_context: RequestContext,
     ) -> DescribeTransactionsResponse {
-        let rights = rights.of(ticket.into());
+        let rights = rights.of(request_context.into());
         for state in self.states.iter_mut().filter(|state| state.error_code == 0) {
             let keys = self.partitions.remove(&state.producer_id.0).unwrap_or_default();
             let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
@@ -97,7 +97,7 @@ impl Describing {
 
 impl Transacting<'_> {
     /// Answers a ListTransactions request, for the coordinators that this shard leads.
-    pub fn list(&mut self, ticket: Ticket, request: &ListTransactionsRequest) {
+    pub fn list(&mut self, request_context: RequestContext, request: &ListTransactionsRequest) {
         let mut response = ListTransactionsResponse::default();
         let unknown = request.state_filters.iter().filter(|name| !STATES.contains(&name.as_str()));
         response.unknown_state_filters = unknown.cloned().collect();
@@ -105,7 +105,7 @@ impl Transacting<'_> {
             Ok(listed) => response.transaction_states = listed,
             Err(code) => response.error_code = code.code(),
         }
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     fn listed(&self, request: &ListTransactionsRequest) -> Result<Vec<Listed>, ErrorCode> {
@@ -147,7 +147,11 @@ impl Transacting<'_> {
     }
 
     /// Handles a DescribeTransactions request. An id that is named twice is described once.
-    pub fn describe(&mut self, ticket: Ticket, request: &DescribeTransactionsRequest) {
+    pub fn describe(
+        &mut self,
+        request_context: RequestContext,
+        request: &DescribeTransactionsRequest,
+    ) {
         let (mut describing, mut missing) = (Describing::default(), Vec::new());
         let (caller, mut seen) = (self.state.waitlist.next_caller(), BTreeSet::new());
         for id in request.transactional_ids.iter().filter(|id| seen.insert(id.as_str())) {
@@ -170,11 +174,15 @@ impl Transacting<'_> {
         }
         let (reply, until) =
             (Reply::Describe(describing), self.now.time.after_ms(DESCRIBE_WAIT_MS));
-        self.wait_or_respond(Waiting { ticket, reply, missing, until });
+        self.wait_or_respond(Waiting { request_context, reply, missing, until });
     }
 
     /// Answers a DescribeProducers request. A partition that is named twice is described once.
-    pub fn describe_producers(&mut self, ticket: Ticket, request: &DescribeProducersRequest) {
+    pub fn describe_producers(
+        &mut self,
+        request_context: RequestContext,
+        request: &DescribeProducersRequest,
+    ) {
         let mut seen: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
         let topics = request.topics.iter().map(|topic| {
             let allowed = self.rights.topic(&topic.name);
@@ -191,7 +199,7 @@ impl Transacting<'_> {
             response.with_partitions(partitions.collect())
         });
         let response = DescribeProducersResponse::default().with_topics(topics.collect());
-        self.connections.respond(ticket, &response);
+        self.connections.respond(request_context, &response);
     }
 
     fn producers_of(&self, topic: &str, number: i32) -> Result<Vec<ProducerState>, ErrorCode> {

@@ -49,9 +49,11 @@ impl Transacting<'_> {
     /// the request may go on now. Otherwise it waits for the coordinator, and is handled again
     /// later. Any errors in the request are left to its handler.
     pub(crate) fn enrol_records(&mut self, attempt: Attempt<'_>) -> bool {
-        let Attempt { ticket, frame, .. } = attempt;
-        let Ok(request) = ProduceRequest::decode(&ticket.header, frame) else { return true };
-        let rights = self.rights.of(ticket.into());
+        let Attempt { request_context, frame, .. } = attempt;
+        let Ok(request) = ProduceRequest::decode(&request_context.header, frame) else {
+            return true;
+        };
+        let rights = self.rights.of(request_context.into());
         let id = request.transactional_id_text();
         let Some(id) = id.as_deref().filter(|id| rights.has(ResourceKind::TransactionalId, id))
         else {
@@ -79,7 +81,7 @@ impl Transacting<'_> {
     /// for the coordinator.
     pub(crate) fn enrol_offsets(
         &mut self,
-        attempt @ Attempt { ticket, resumed, .. }: Attempt<'_>,
+        attempt @ Attempt { request_context, resumed, .. }: Attempt<'_>,
         request: &TxnOffsetCommitRequest,
         group: RaftGroupId,
     ) -> Option<Result<u64, ErrorCode>> {
@@ -89,15 +91,20 @@ impl Transacting<'_> {
         if !self.enrol(attempt, id, producer, &all, TRANSACTION_WAIT_MS) {
             return None;
         }
-        let enrolment = Enrolment { id, producer, protocol: protocol_of(&ticket.header), parts };
+        let enrolment =
+            Enrolment { id, producer, protocol: protocol_of(&request_context.header), parts };
         let log = &mut self.groups.get_mut(group).expect("it coordinates the offsets").log;
         let admitted = admitted(log, &enrolment, resumed.unwrap_or_default());
-        Some(admitted.map(|(number, _)| number).map_err(|fault| code_of(fault, &ticket.header)))
+        Some(
+            admitted
+                .map(|(number, _)| number)
+                .map_err(|fault| code_of(fault, &request_context.header)),
+        )
     }
 
     fn enrol(
         &mut self,
-        Attempt { ticket, frame, resumed }: Attempt<'_>,
+        Attempt { request_context, frame, resumed }: Attempt<'_>,
         id: &str,
         producer: Producer,
         parts: &Parts,
@@ -111,7 +118,7 @@ impl Transacting<'_> {
         let mut missing = Vec::new();
         for (group, parts) in parts {
             let enrolment =
-                Enrolment { id, producer, protocol: protocol_of(&ticket.header), parts };
+                Enrolment { id, producer, protocol: protocol_of(&request_context.header), parts };
             let aborted_max = self.config.memory.aborted_transactions;
             let has_room = self.groups.get_mut(*group).is_some_and(|group| {
                 !group.log.refuses_records(0)
@@ -129,7 +136,7 @@ impl Transacting<'_> {
             return true;
         }
         let reply = Reply::Resume(frame.clone(), Vec::new());
-        self.state.wait(Waiting { ticket, reply, missing, until }, self.connections);
+        self.state.wait(Waiting { request_context, reply, missing, until }, self.connections);
         false
     }
 }

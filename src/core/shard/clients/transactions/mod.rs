@@ -13,7 +13,7 @@ use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::producer_ids::ProducerIds;
 use crate::shard::cluster::Cluster;
-use crate::shard::log::evidence::Gate;
+use crate::shard::log::read_barrier::ReadBarrier;
 use crate::shard::peers::Peers;
 use crate::shard::replication::groups::RaftGroups;
 use crate::transactions::{Context, Leader};
@@ -41,7 +41,7 @@ pub(crate) struct Transacting<'a> {
     pub config: &'a ShardConfig,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
-    pub(crate) gate: &'a Gate,
+    pub(crate) read_barrier: &'a ReadBarrier,
     pub groups: &'a mut RaftGroups,
     pub connections: &'a mut Connections,
     pub peers: &'a mut Peers,
@@ -81,11 +81,11 @@ impl Transacting<'_> {
         else {
             return;
         };
-        let evidence = self.gate.evidence(self.now).filter(|found| found.wallclock().is_some());
+        let proof = self.read_barrier.proof(self.now).filter(|found| found.wallclock().is_some());
         let mut context = Context {
             now: self.now,
             id_expiration_ms: self.catalog.broker_config().transactions.id_expiration_ms,
-            confirmed_at: evidence.map(|evidence| evidence.at()),
+            confirmed_at: proof.map(|proof| proof.at()),
             epoch_max: self.config.producer_epoch_max,
             producer_id: &mut || self.producer_ids.take(),
             is_disk_full: group.log.refuses_records(0),

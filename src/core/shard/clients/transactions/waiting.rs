@@ -10,7 +10,7 @@ use super::Transacting;
 use super::abort::Aborting;
 use super::codes::code_of;
 use super::describe::Describing;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::waitlist::{self, Waitlist};
 use crate::shard::cluster::Cluster;
@@ -52,7 +52,7 @@ pub(super) enum Hop {
 /// A request that had to wait, and is then handled again from its start.
 #[derive(Debug)]
 pub struct Parked {
-    pub ticket: Ticket,
+    pub request_context: RequestContext,
     pub frame: Bytes,
     pub refusals: Vec<(RaftGroupId, Fault)>,
 }
@@ -63,7 +63,7 @@ pub type Refusals = [(RaftGroupId, Fault)];
 /// An attempt to handle a request. A request that had to wait gets a second attempt, and no third.
 #[derive(Clone, Copy)]
 pub(crate) struct Attempt<'a> {
-    pub ticket: Ticket,
+    pub request_context: RequestContext,
     pub frame: &'a Bytes,
     /// The Raft groups that have refused the request during its wait. `None` at the first attempt.
     pub resumed: Option<&'a Refusals>,
@@ -113,7 +113,7 @@ impl Transactions {
             Reply::Abort(_) | Reply::Describe(_) | Reply::Resume(..) => false,
         };
         if !is_small || self.waitlist.requests.len() >= TRANSACTION_REQUESTS_UNHELD_MAX {
-            connections.hold(waiting.ticket.id);
+            connections.hold(waiting.request_context.id);
         }
         self.waitlist.add(waiting)
     }
@@ -134,7 +134,7 @@ impl Transacting<'_> {
     /// answer is missing.
     pub(super) fn answered(&mut self, group: RaftGroupId, caller: Caller, answer: Answer) {
         let Some(waiting) = self.state.waitlist.answered(group, caller) else { return };
-        let mut result = Err(code_of(Fault::Busy, &waiting.ticket.header));
+        let mut result = Err(code_of(Fault::Busy, &waiting.request_context.header));
         match (&mut waiting.reply, answer) {
             (Reply::Resume(_, refusals), Answer::Refused(fault)) => refusals.push((group, fault)),
             (Reply::Describe(describe), Answer::Partitions(producer, keys)) => {
@@ -142,7 +142,9 @@ impl Transacting<'_> {
             }
             (Reply::Abort(abort), Answer::Done(producer)) => abort.done(group, producer.id),
             (_, Answer::Done(producer)) => result = Ok(producer),
-            (_, Answer::Refused(fault)) => result = Err(code_of(fault, &waiting.ticket.header)),
+            (_, Answer::Refused(fault)) => {
+                result = Err(code_of(fault, &waiting.request_context.header))
+            }
             (_, Answer::Partitions(..)) => {}
         }
         if waiting.missing.is_empty() {
@@ -153,8 +155,8 @@ impl Transacting<'_> {
     /// Answers the requests whose time is up or whose leader has gone, and resumes those that have
     /// waited for producer ids.
     pub(super) fn end_waits(&mut self) {
-        for Waiting { ticket, reply, .. } in self.state.waitlist.take_orphans() {
-            self.respond(ticket, reply, Err(ErrorCode::NOT_COORDINATOR));
+        for Waiting { request_context, reply, .. } in self.state.waitlist.take_orphans() {
+            self.respond(request_context, reply, Err(ErrorCode::NOT_COORDINATOR));
         }
         if !self.state.without_id.is_empty() && self.producer_ids.has_one() {
             for caller in std::mem::take(&mut self.state.without_id) {
@@ -166,22 +168,32 @@ impl Transacting<'_> {
             let Transactions { waitlist, without_id, .. } = self.state;
             without_id.retain(|caller| waitlist.requests.contains_key(caller));
         }
-        for Waiting { ticket, reply, .. } in late {
-            self.respond(ticket, reply, Err(code_of(Fault::Busy, &ticket.header)));
+        for Waiting { request_context, reply, .. } in late {
+            self.respond(
+                request_context,
+                reply,
+                Err(code_of(Fault::Busy, &request_context.header)),
+            );
         }
     }
 
     fn finish(&mut self, caller: Caller, result: Result<Producer, ErrorCode>) {
-        if let Some(Waiting { ticket, reply, .. }) = self.state.waitlist.requests.remove(&caller) {
-            self.respond(ticket, reply, result);
+        if let Some(Waiting { request_context, reply, .. }) =
+            self.state.waitlist.requests.remove(&caller)
+        {
+            self.respond(request_context, reply, result);
         }
     }
 
     /// Waits for the missing answers, or responds at once if there are none.
     pub(super) fn wait_or_respond(&mut self, waiting: Waiting) {
         if waiting.missing.is_empty() {
-            let Waiting { ticket, reply, .. } = waiting;
-            return self.respond(ticket, reply, Err(code_of(Fault::Busy, &ticket.header)));
+            let Waiting { request_context, reply, .. } = waiting;
+            return self.respond(
+                request_context,
+                reply,
+                Err(code_of(Fault::Busy, &request_context.header)),
+            );
         }
         self.state.wait(waiting, self.connections);
     }
@@ -190,7 +202,7 @@ impl Transacting<'_> {
     /// applies to all entries of the response that have no result of their own.
     pub(super) fn respond(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         reply: Reply,
         result: Result<Producer, ErrorCode>,
     ) {
@@ -200,19 +212,19 @@ impl Transacting<'_> {
             Reply::Init => {
                 let response = InitProducerIdResponse::default().with_error_code(code);
                 let response = response.with_producer_id(ProducerId(id)).with_producer_epoch(epoch);
-                self.connections.respond(ticket, &response);
+                self.connections.respond(request_context, &response);
             }
             Reply::Watch(frame) if result != Err(ErrorCode::NOT_COORDINATOR) => {
-                self.state.resumable.push(Parked { ticket, frame, refusals: Vec::new() });
+                self.state.resumable.push(Parked { request_context, frame, refusals: Vec::new() });
             }
             Reply::End | Reply::Watch(_) => {
                 let response = EndTxnResponse::default().with_error_code(code);
                 let response = response.with_producer_id(ProducerId(id)).with_producer_epoch(epoch);
-                self.connections.respond(ticket, &response);
+                self.connections.respond(request_context, &response);
             }
             Reply::AddOffsets => {
                 let response = AddOffsetsToTxnResponse::default().with_error_code(code);
-                self.connections.respond(ticket, &response);
+                self.connections.respond(request_context, &response);
             }
             Reply::AddPartitions(mut response) => {
                 let topics = response.results_by_topic_v3_and_below.iter_mut();
@@ -221,15 +233,15 @@ impl Transacting<'_> {
                 {
                     partition.partition_error_code = code;
                 }
-                self.connections.respond(ticket, &response);
+                self.connections.respond(request_context, &response);
             }
-            Reply::Abort(abort) => self.connections.respond(ticket, &abort.response(code)),
+            Reply::Abort(abort) => self.connections.respond(request_context, &abort.response(code)),
             Reply::Describe(describe) => {
-                let response = describe.response(self.catalog, self.rights, ticket);
-                self.connections.respond(ticket, &response);
+                let response = describe.response(self.catalog, self.rights, request_context);
+                self.connections.respond(request_context, &response);
             }
             Reply::Resume(frame, refusals) => {
-                self.state.resumable.push(Parked { ticket, frame, refusals });
+                self.state.resumable.push(Parked { request_context, frame, refusals });
             }
         }
     }

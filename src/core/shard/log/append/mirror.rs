@@ -36,8 +36,8 @@ pub(super) fn place(
     let queued = log.queue.get(number);
     let key = queued.key;
     let slot = queued.partition;
-    let excerpt = log.queue.shared_bytes_of(queued);
-    let (from, all) = split(&excerpt).expect("only excerpts that were checked are queued");
+    let copied_range = log.queue.shared_bytes_of(queued);
+    let (from, all) = split(&copied_range).expect("only excerpts that were checked are queued");
     let from = Offset(from);
     let partition = log.partitions.get(slot).expect("it was just seen");
     // A copied range without batches asks to move the log start. It has already waited for its
@@ -69,7 +69,7 @@ pub(super) fn place(
     arrival_times::note_mirrored(key, from, all, workspace, catalog);
     let at = workspace.own.partition_point(|(of, _)| *of <= index);
     let epoch_base = log.queue.get(number).epoch_base;
-    let copied = OwnBatch::Mirrored { batches: excerpt.slice(FROM_BYTES..), epoch_base };
+    let copied = OwnBatch::Mirrored { batches: copied_range.slice(FROM_BYTES..), epoch_base };
     workspace.own.insert(at, (index, copied));
     Fate::Placed { base_offset: from }
 }

@@ -4,10 +4,10 @@
 //! side by side, so that consumers get them as one piece. There is no batching timer. While a write
 //! is under way more requests arrive, and these make the next entry.
 
-use crate::dense::remains::Erasure;
+use crate::dense::dead_extents::Erasure;
 use crate::journal::Blocked;
+use crate::journal::buffer::align_up;
 use crate::journal::format::{ENTRY_HEADER_BYTES, RUN_BYTES, Run, RunKind};
-use crate::journal::page::align_up;
 use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::partition::index::RunPlace;

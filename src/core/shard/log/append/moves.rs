@@ -4,7 +4,7 @@
 use super::Workspace;
 use super::own::{self, OwnBatch};
 use crate::metadata::Catalog;
-use crate::moves::Excerpt;
+use crate::moves::CopiedRange;
 use crate::shard::log::Log;
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::Partitions;
@@ -18,16 +18,16 @@ use hutong_protocol::model::time::Now;
 /// meanwhile, so the range fits at the log end unless the copy was deleted.
 #[cold]
 pub(super) fn place(
-    (key, excerpt): &(PartitionKey, Excerpt),
+    (key, copied_range): &(PartitionKey, CopiedRange),
     partitions: &Partitions,
     workspace: &mut Workspace,
     now: Now,
 ) {
-    let fits = partitions.by_key(*key).is_some_and(|copy| copy.log_end() == excerpt.from);
+    let fits = partitions.by_key(*key).is_some_and(|copy| copy.log_end() == copied_range.from);
     let Some(slot) = partitions.slot(*key).filter(|_| fits) else { return };
     let run = own::run_of(*key, slot, partitions, workspace);
-    own::add_with_offsets(&excerpt.batches, run, workspace, now);
-    workspace.own.push((run, OwnBatch::Moved(excerpt.batches.clone())));
+    own::add_with_offsets(&copied_range.batches, run, workspace, now);
+    workspace.own.push((run, OwnBatch::Moved(copied_range.batches.clone())));
 }
 
 /// Refuses the queued batches of partitions that a move has closed. They must not wait for the next

@@ -86,8 +86,8 @@ pub(super) fn place_all(
         for ending in &decided.endings {
             transactions::place_markers(ending, partitions, workspace, epochs, now);
         }
-        if let Some(excerpt) = &decided.excerpt {
-            moves::place(excerpt, partitions, workspace, now);
+        if let Some(copied_range) = &decided.copied_range {
+            moves::place(copied_range, partitions, workspace, now);
         }
         for letters in &decided.letters {
             let header = BatchHeader::read(&letters.batch).expect("the broker has built it");

@@ -3,8 +3,8 @@
 
 use super::Workspace;
 use super::own::OwnBatch;
+use crate::journal::buffer::align_up;
 use crate::journal::format::{ENTRY_HEADER_BYTES, RUN_BYTES, Run, RunKind};
-use crate::journal::page::align_up;
 use crate::shard::log::erasures::Erasures;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::PartitionKey;

@@ -20,13 +20,13 @@ const PARTITION_BYTES: usize = 384;
 const ITEM_BYTES: usize = 192;
 
 impl Log {
-    /// Takes a checkpoint after the last applied entry. If the group has more than `step_items`
+    /// Takes a checkpoint after the last applied entry. If the group has more than `slice_items`
     /// partitions and items of consumer groups, `step_checkpoint` encodes them later.
     pub(crate) fn take_checkpoint(
         &mut self,
         catalog: Option<&Catalog>,
         level: FeatureLevel,
-        step_items: usize,
+        slice_items: usize,
     ) {
         self.settled.on_checkpoint_taken();
         self.settled.packed.on_checkpoint_taken(&self.stores.packs);
@@ -34,7 +34,7 @@ impl Log {
         let groups = &self.stores.consumer_groups;
         let count = self.partitions.len();
         let items: usize = groups.groups().map(|(_, group)| group.items()).sum();
-        if count + items <= step_items {
+        if count + items <= slice_items {
             let bytes = content.encode();
             return self.checkpoint.take(applied, bytes.into());
         }

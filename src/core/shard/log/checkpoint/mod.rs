@@ -22,7 +22,7 @@ use crate::packs::adoption::KeptRecords;
 use crate::partition::Partition;
 use crate::replica::Members;
 use crate::shard::log::Log;
-use crate::shard::log::marker::is_marker;
+use crate::shard::log::in_progress::is_in_progress_file;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::states::Stores;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_count};
@@ -219,10 +219,12 @@ pub fn owner_of(bytes: &[u8]) -> Option<Owner> {
 /// # Errors
 /// The defect of the checkpoint, worded as the end of a sentence.
 pub fn decode(bytes: &[u8]) -> Result<Checkpoint, String> {
-    if is_marker(bytes) {
-        return Err("the Raft group is being brought up by a snapshot of another node, which begins \
+    if is_in_progress_file(bytes) {
+        return Err(
+            "the Raft group is being brought up by a snapshot of another node, which begins \
                     again when this one is started"
-            .into());
+                .into(),
+        );
     }
     if bytes.len() < HEADER_BYTES + 8 || bytes[0..4] != MAGIC {
         return Err("it is not a checkpoint".into());

@@ -85,7 +85,7 @@ impl CheckpointState {
     }
 
     /// Whether a checkpoint is being encoded.
-    pub fn has_steps(&self) -> bool {
+    pub fn has_time_slices(&self) -> bool {
         self.draft.is_some()
     }
 
@@ -103,7 +103,7 @@ impl CheckpointState {
 
     /// Whether a checkpoint is being written or will be.
     pub(crate) fn is_writing(&self) -> bool {
-        self.writing || self.taken.is_some() || self.has_steps()
+        self.writing || self.taken.is_some() || self.has_time_slices()
     }
 
     /// Whether the last checkpoint couldn't be written. A shutdown doesn't wait for another one

@@ -2,7 +2,7 @@
 //! after each command would make the creation of many topics take quadratic time.
 
 use super::{Erasures, erasure_of, has_letter_source, keys_in};
-use crate::dense::remains::Erasure;
+use crate::dense::dead_extents::Erasure;
 use crate::metadata::{Applied, Catalog, Topic};
 use crate::moves;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};

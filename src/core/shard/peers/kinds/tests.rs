@@ -4,15 +4,15 @@ use crate::metadata::layout::growth::Room;
 use crate::metadata::layout::loads::PartitionLoad;
 use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::endpoints::Endpoints;
+use crate::shard::boundary::gossip::{CatalogMark, GroupReport, InSync};
 use crate::shard::boundary::input::DiskSpace;
-use crate::shard::boundary::news::{CatalogMark, GroupReport, InSync};
+use crate::shard::peers::gossip_wire::Gossip;
 use crate::shard::peers::hello::tests::encoded;
 use crate::shard::peers::kinds::RequestKind;
-use crate::shard::peers::news_wire::News;
 use crate::shard::peers::refusal::Refusal;
 use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::{CleanedAsked, SettledQuestion};
-use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
+use crate::shard::peers::snapshot_wire::{InstallProgress, Offer, PartHead, PartOf, ReplicaStatus};
 use crate::shard::peers::wire::{Reach, Request, Route};
 use hutong_protocol::model::ids::{FirstKey, NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
@@ -35,7 +35,7 @@ fn about_nodes() -> Vec<Example> {
     let refusal = Refusal { is_lost: true, ..Refusal::from("no".to_string()) };
     let mark = CatalogMark { version: 5, access_version: 0xab };
     let route = Route { group: GROUP, origin: NodeId(3), onward: vec![NodeId(1)] };
-    let news = News {
+    let gossip = Gossip {
         node: NodeId(3),
         age_ms: 7,
         catalog: Some(mark),
@@ -52,7 +52,7 @@ fn about_nodes() -> Vec<Example> {
     };
     vec![
         (
-            Request::News(Box::new(news)),
+            Request::Gossip(Box::new(gossip)),
             "28 03000000 07000000 01 0500000000000000 ab00000000000000 00 0100 01000000 \
              0100 06000000 0900000000000000 0100 03000000 0200 0100 61 01 0000 0100 62 0900 \
              01 00 0600 ffff 0100 06000000 0040000000000000 0500000000000000 \
@@ -90,8 +90,8 @@ fn about_groups() -> Vec<Example> {
             Request::Spared(Spared { last_key: FirstKey(3), left_ms: 7 }),
             "2d 03000000 0700000000000000",
         ),
-        (Request::Unfit { group: GROUP, is_full: false }, "0d 06000000 00"),
-        (Request::Unfit { group: GROUP, is_full: true }, "0d 06000000 01"),
+        (Request::BadDisk { group: GROUP, is_full: false }, "0d 06000000 00"),
+        (Request::BadDisk { group: GROUP, is_full: true }, "0d 06000000 01"),
     ]
 }
 
@@ -101,9 +101,10 @@ fn about_snapshots() -> Vec<Example> {
         head: PartHead { snapshot: LogIndex(5), of, at },
         bytes: b"part",
     };
-    let stands = |standing| Request::Standing { group: GROUP, standing };
+    let stands = |status| Request::Status { group: GROUP, status };
     let reach = Reach { last: CHAIN, applied: Chain::default() };
-    let filled = Filled { offer: OFFER, checkpoint: 3, last: CHAIN, flushed: Position(0x2000) };
+    let progress =
+        InstallProgress { offer: OFFER, checkpoint: 3, last: CHAIN, flushed: Position(0x2000) };
     vec![
         (
             Request::Offer { group: GROUP, offer: OFFER },
@@ -113,19 +114,19 @@ fn about_snapshots() -> Vec<Example> {
         ),
         (part(PartOf::Checkpoint, 1), "0b 06000000 0500000000000000 00 0100000000000000 70617274"),
         (part(PartOf::Journal, 2), "0b 06000000 0500000000000000 01 0200000000000000 70617274"),
-        (stands(Standing::Absent), "0c 06000000"),
+        (stands(ReplicaStatus::Absent), "0c 06000000"),
         (
-            stands(Standing::Reaches(reach)),
+            stands(ReplicaStatus::Reaches(reach)),
             "0c 06000000 00 \
              0500000000000000 0200000000000000 04030201 0040000000000000 \
              0000000000000000 0000000000000000 00000000 0000000000000000",
         ),
         (
-            stands(Standing::Empty { term: TERM, given_up: Some(LogIndex(8)) }),
+            stands(ReplicaStatus::Empty { term: TERM, discarded: Some(LogIndex(8)) }),
             "0c 06000000 01 0900000000000000 0800000000000000",
         ),
         (
-            stands(Standing::Filling(filled)),
+            stands(ReplicaStatus::Installing(progress)),
             "0c 06000000 02 0010000000000000 \
              0500000000000000 0200000000000000 04030201 0040000000000000 \
              0700000000000000 0900000000000000 \

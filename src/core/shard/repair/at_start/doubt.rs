@@ -86,7 +86,7 @@ impl DamageAtStart {
         // Zeros in its first block make the damaged entry look like one that was never written.
         let (segment, byte) = layout(self.segment_bytes).locate(doubt.tail.position);
         write(Target::Segment(segment), byte, &[0; ENTRY_ALIGN_BYTES])?;
-        Ok(Repaired::CutOff)
+        Ok(Repaired::Truncated)
     }
 
     /// Fetches entries from another node to replace a journal's damaged last entries, and writes
@@ -105,7 +105,7 @@ impl DamageAtStart {
             && let Ok(bytes) = other.held(self.place_behind(self.last()))?
         {
             let position = self.position_of(self.last(), &bytes)?;
-            let next = believed(&Entry::of_page(&bytes, position));
+            let next = believed(&Entry::of_buffer(&bytes, position));
             if !self.has_segment(position) {
                 break;
             }

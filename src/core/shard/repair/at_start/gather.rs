@@ -65,7 +65,8 @@ impl DamageAtStart {
         source: &mut dyn SegmentSource,
         other: &mut dyn OtherNode,
     ) -> Result<Result<(), NotHeld>, String> {
-        let last = row.last().map(|(position, bytes)| believed(&Entry::of_page(bytes, *position)));
+        let last =
+            row.last().map(|(position, bytes)| believed(&Entry::of_buffer(bytes, *position)));
         let mut last = last.unwrap_or(start);
         loop {
             let bytes = match other.held(self.place_behind(&last))? {
@@ -74,7 +75,7 @@ impl DamageAtStart {
                 Err(_) => return Ok(Err(NotHeld::Nothing)),
             };
             let position = self.position_of(&last, &bytes)?;
-            last = believed(&Entry::of_page(&bytes, position));
+            last = believed(&Entry::of_buffer(&bytes, position));
             if self.later.is_none_or(|later| last.end > later.position)
                 || !self.has_segment(position)
             {

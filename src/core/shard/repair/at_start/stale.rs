@@ -32,7 +32,8 @@ impl DamageAtStart {
         let mut row = Row::new();
         let leads_up = self.extend(self.believed[shared - 1], &mut row, source, other)?.is_ok();
         // If their term isn't later, the other node's entries may be the ones that were truncated.
-        let last = row.last().map(|(position, bytes)| believed(&Entry::of_page(bytes, *position)));
+        let last =
+            row.last().map(|(position, bytes)| believed(&Entry::of_buffer(bytes, *position)));
         let last = last.filter(|last| leads_up && last.term > stale_term);
         if !last.is_some_and(|last| self.reaches_term_of_last_cut(last, source)) {
             return Ok(Repaired::Nothing);
@@ -48,7 +49,7 @@ impl DamageAtStart {
     fn reaches_term_of_last_cut(&self, mut last: Believed, source: &mut dyn SegmentSource) -> bool {
         while self.vote_file.truncation.is_some_and(|cut| last.term < cut.term) {
             match held(source, self.segment_bytes, self.place_behind(&last)) {
-                Some((position, bytes)) => last = believed(&Entry::of_page(&bytes, position)),
+                Some((position, bytes)) => last = believed(&Entry::of_buffer(&bytes, position)),
                 None => return false,
             }
         }
@@ -170,31 +171,31 @@ mod tests {
 
     #[test]
     fn a_crash_between_two_replaced_entries_leaves_the_rest_to_the_next_start() {
-        let (genuine, cut_off) = (journal(&[1, 3, 3, 3, 3, 5, 5]), journal(&[1, 2, 2, 2]));
+        let (verified, truncated) = (journal(&[1, 3, 3, 3, 3, 5, 5]), journal(&[1, 2, 2, 2]));
         for writes in 0..3 {
-            let disk = &mut with_lost_writes(genuine.clone(), &cut_off, &[2, 3, 4]);
-            assert_eq!(repair(disk, &genuine, writes), Err("crashed".into()));
-            assert_eq!(repair(disk, &genuine, 9), Ok(Repaired::Entries(3 - u64::from(writes))));
-            assert!(disk.files == genuine.files);
+            let disk = &mut with_lost_writes(verified.clone(), &truncated, &[2, 3, 4]);
+            assert_eq!(repair(disk, &verified, writes), Err("crashed".into()));
+            assert_eq!(repair(disk, &verified, 9), Ok(Repaired::Entries(3 - u64::from(writes))));
+            assert!(disk.files == verified.files);
         }
     }
 
     #[test]
     fn no_entry_is_replaced_if_more_damage_hides_the_term_of_the_last_cut() {
-        let (genuine, cut_off) = (journal(&[1, 3, 3, 3, 3, 5, 5]), journal(&[1, 2, 2, 2, 2]));
-        let disk = &mut with_lost_writes(genuine.clone(), &cut_off, &[2, 5]);
-        assert_eq!(repair(disk, &genuine, 0), Ok(Repaired::Nothing));
+        let (verified, truncated) = (journal(&[1, 3, 3, 3, 3, 5, 5]), journal(&[1, 2, 2, 2, 2]));
+        let disk = &mut with_lost_writes(verified.clone(), &truncated, &[2, 5]);
+        assert_eq!(repair(disk, &verified, 0), Ok(Repaired::Nothing));
     }
 
     #[test]
-    fn a_node_that_has_missed_a_cut_replaces_no_genuine_entry() {
+    fn a_node_that_has_missed_a_cut_replaces_no_verified_entry() {
         // The truncated entries have an earlier term than their replacements, or a later one.
         for (term, cut_term) in [(3, 2), (2, 3)] {
-            let genuine = journal(&[1, term, 4, 4, 4, 5, 5]);
-            let cut_off = journal(&[1, cut_term, cut_term, cut_term]);
-            let disk = &mut with_lost_writes(genuine.clone(), &cut_off, &[3, 4]);
-            assert_eq!(repair(disk, &cut_off, 9), Ok(Repaired::Nothing), "term {term}");
-            assert!(disk.files[&0][&2] == genuine.files[&0][&2]);
+            let verified = journal(&[1, term, 4, 4, 4, 5, 5]);
+            let truncated = journal(&[1, cut_term, cut_term, cut_term]);
+            let disk = &mut with_lost_writes(verified.clone(), &truncated, &[3, 4]);
+            assert_eq!(repair(disk, &truncated, 9), Ok(Repaired::Nothing), "term {term}");
+            assert!(disk.files[&0][&2] == verified.files[&0][&2]);
         }
     }
 }

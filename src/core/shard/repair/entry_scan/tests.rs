@@ -46,8 +46,8 @@ impl Rig {
             assert!(position.0 + bytes as u64 <= limit.0, "only what is on disk is read");
             let range = position.0..position.0 + bytes as u64;
             let fails = failing.is_some_and(|bad| range.contains(&bad.0));
-            let page = self.read(position, bytes as u64);
-            scanned = scan.on_read(&self.journal, limit, (!fails).then_some(page));
+            let buffer = self.read(position, bytes as u64);
+            scanned = scan.on_read(&self.journal, limit, (!fails).then_some(buffer));
         }
         match scanned {
             Scanned::Entries { heads, end, .. } => {

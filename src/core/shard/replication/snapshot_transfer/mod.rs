@@ -7,28 +7,28 @@
 //!
 //! `send` is the leader's side, which drives the transfer. It offers a snapshot and then sends it
 //! in parts, a few at a time. The member answers each part once it is on disk, and says in each
-//! answer all that it has (`Standing`). So the slower of the two disks sets the pace, and a broken
-//! connection costs only the parts that were on their way. Another leader can send the rest, since
-//! committed bytes are the same everywhere.
+//! answer all that it has (`ReplicaStatus`). So the slower of the two disks sets the pace, and a
+//! broken connection costs only the parts that were on their way. Another leader can send the rest,
+//! since committed bytes are the same everywhere.
 //!
-//! `fill` is the member's side, which installs the snapshot. The member discards its journal first,
-//! and runs no Raft until it has the whole snapshot. The discarded entries may have been counted
-//! towards a majority, so the member must remember their loss even after a crash. So its checkpoint
-//! is replaced by an in-progress file before anything is removed. The new checkpoint replaces that
-//! file once the whole journal is on disk. A group that opens with an in-progress file waits for a
-//! snapshot, and installs it from the beginning. The vote file and the dense files stay as they
-//! are. The member fetches the settled records that it lacks (`settle/repair`) before it writes the
-//! checkpoint.
+//! `install` is the member's side, which installs the snapshot. The member discards its journal
+//! first, and runs no Raft until it has the whole snapshot. The discarded entries may have been
+//! counted towards a majority, so the member must remember their loss even after a crash. So its
+//! checkpoint is replaced by an in-progress file before anything is removed. The new checkpoint
+//! replaces that file once the whole journal is on disk. A group that opens with an in-progress
+//! file waits for a snapshot, and installs it from the beginning. The vote file and the dense files
+//! stay as they are. The member fetches the settled records that it lacks (`settle/repair`) before
+//! it writes the checkpoint.
 //!
 //! `turn/snapshots` has the shard's work for both sides. `relief` begins a transfer to a member
-//! that is stuck on a full disk. `proofread` keeps a member from discarding an entry's last intact
+//! that is stuck on a full disk. `verify` keeps a member from discarding an entry's last intact
 //! copy.
 
-pub mod fill;
-mod proofread;
+pub mod install;
 mod relief;
 pub mod send;
 pub mod transfers;
+mod verify;
 
 use crate::shard::peers::wire::Reach;
 use hutong_protocol::model::position::Chain;

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::peers::snapshot_wire::Standing;
+use crate::shard::peers::snapshot_wire::ReplicaStatus;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::snapshot_transfer::helps;
@@ -100,17 +100,17 @@ impl RaftGroup {
     pub(super) fn relieve(
         &mut self,
         node: NodeId,
-        standing: Standing,
+        status: ReplicaStatus,
         now: Time,
     ) -> Option<CatchUpWork> {
-        if !self.fitness.is_full(node, now) || !self.log.is_serving() {
+        if !self.disk_health.is_full(node, now) || !self.log.is_serving() {
             return None;
         }
         let own = self.log.applied();
-        let (last, knows, compaction_helps) = match standing {
+        let (last, knows, compaction_helps) = match status {
             // The member lacks a committed entry, so a majority without it has all entries that it
             // discards for a snapshot.
-            Standing::Reaches(reach)
+            ReplicaStatus::Reaches(reach)
                 if reach.last != own
                     && helps(&own, &reach)
                     && !self.snapshots.needs(node)
@@ -120,8 +120,8 @@ impl RaftGroup {
             }
             // A follower that is already receiving a snapshot gets no new one just because
             // compaction has freed space. It fetches the compacted records with any snapshot.
-            Standing::Filling(filled) if !self.snapshots.is_wanted_by(node) => {
-                (filled.last.index, filled.offer.until.index, false)
+            ReplicaStatus::Installing(progress) if !self.snapshots.is_wanted_by(node) => {
+                (progress.last.index, progress.offer.until.index, false)
             }
             _ => return None,
         };
@@ -130,9 +130,9 @@ impl RaftGroup {
         let bytes = self.log.live_bytes();
         let member = self.snapshots.full.entry(node).or_default();
         member.peak_bytes = member.peak_bytes.max(bytes);
-        let is_news = freed.entry > knows.max(member.known.entry)
+        let is_new = freed.entry > knows.max(member.known.entry)
             || (compaction_helps && compacted_bytes > member.known.compacted_bytes);
-        if !is_news {
+        if !is_new {
             member.stands = None;
             return None;
         }
@@ -141,8 +141,8 @@ impl RaftGroup {
         }
         member.offered = Some(freed);
         self.snapshots.kept = None;
-        match standing {
-            Standing::Reaches(reach) => self.snapshots.want(node, reach, now),
+        match status {
+            ReplicaStatus::Reaches(reach) => self.snapshots.want(node, reach, now),
             // The member accepted its current snapshot, so it has discarded no later entry that
             // anybody relies on.
             _ => self.want_anew(node, Some(knows), now),

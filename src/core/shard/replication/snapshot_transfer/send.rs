@@ -1,14 +1,14 @@
 //! The leader's side of a snapshot transfer.
 
-use crate::journal::page::Page;
+use crate::journal::buffer::Buffer;
 use crate::shard::boundary::output::{LogLevel, ResponseSlice};
 use crate::shard::log::entry::ControlItem;
-use crate::shard::peers::snapshot_wire::{Filled, PartHead, PartOf, Standing};
+use crate::shard::peers::snapshot_wire::{InstallProgress, PartHead, PartOf, ReplicaStatus};
 use crate::shard::peers::wire::Reach;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
+use crate::shard::replication::checksum_chain::Judge;
 use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
-use crate::shard::replication::lineage::Judge;
 use crate::shard::replication::snapshot_transfer::transfers::{
     RETRY_TIMEOUT, Sending, SentPart, Snapshots, Stage, is_all, next_place,
 };
@@ -23,7 +23,7 @@ impl RaftGroup {
     /// Raft messages, so Raft would take it for dead. A leader that needs this member for its
     /// quorum must go on leading until the snapshot is installed.
     pub(crate) fn on_answer(&mut self, from: NodeId, term: Term) {
-        if self.snapshots.is_filling(from) {
+        if self.snapshots.is_installing(from) {
             self.log.replica.hear(from, term);
         }
     }
@@ -63,7 +63,7 @@ impl RaftGroup {
         if self.snapshots.members.is_empty() {
             return Vec::new();
         }
-        let mut work = Vec::from_iter(self.proofread(now));
+        let mut work = Vec::from_iter(self.verify_entries(now));
         work.extend(self.snapshots.offer(now));
         // A checkpoint for a snapshot is also taken before the leader serves, since the leader may
         // have no majority without the member that needs it.
@@ -119,10 +119,10 @@ impl RaftGroup {
 
     /// Handles a member's report of its replica status. The report answers an offer or a part of a
     /// snapshot, unless the member has sent it `unasked`.
-    pub(crate) fn on_standing(
+    pub(crate) fn on_status(
         &mut self,
         from: NodeId,
-        standing: Standing,
+        status: ReplicaStatus,
         unasked: bool,
         now: Time,
     ) -> Vec<CatchUpWork> {
@@ -130,12 +130,12 @@ impl RaftGroup {
             return Vec::new();
         }
         self.lead_in_this_term();
-        if let Some(note) = self.relieve(from, standing, now) {
+        if let Some(note) = self.relieve(from, status, now) {
             return [note].into_iter().chain(self.catch_up(now)).collect();
         }
-        match standing {
-            Standing::Absent => Vec::new(),
-            Standing::Reaches(reach) => {
+        match status {
+            ReplicaStatus::Absent => Vec::new(),
+            ReplicaStatus::Reaches(reach) => {
                 if let Some(contradicted) = self.contradict(from, &reach) {
                     return vec![contradicted];
                 }
@@ -145,13 +145,13 @@ impl RaftGroup {
                 work.extend(self.on_reach(from, reach, now));
                 work
             }
-            Standing::Empty { term, .. } if term > self.log.replica.term() => {
+            ReplicaStatus::Empty { term, .. } if term > self.log.replica.term() => {
                 // A later leader may have counted on entries that this member had. So Raft is told
                 // of the later term.
                 self.log.replica.hear_of_term(from, term);
                 Vec::new()
             }
-            Standing::Empty { term, given_up } => {
+            ReplicaStatus::Empty { term, discarded } => {
                 let offered = self.snapshots.members.get(&from).map(|sending| sending.stage);
                 match offered {
                     // The member is still discarding its own journal.
@@ -160,34 +160,34 @@ impl RaftGroup {
                     }
                     Some(Stage::Damaged(_)) => {}
                     _ if term == Term(0) => self.want_confirmed(from, now),
-                    _ => self.want_anew(from, given_up, now),
+                    _ => self.want_anew(from, discarded, now),
                 }
                 self.catch_up(now)
             }
-            Standing::Filling(_) if self.snapshots.relieves(from) => {
+            ReplicaStatus::Installing(_) if self.snapshots.relieves(from) => {
                 self.snapshots.heard(from, now);
                 self.catch_up(now)
             }
-            Standing::Filling(filled) => {
-                self.on_filled(from, &filled, unasked, now);
+            ReplicaStatus::Installing(progress) => {
+                self.on_install_progress(from, &progress, unasked, now);
                 self.catch_up(now)
             }
         }
     }
 
     /// Prepares a new snapshot for a member that has no journal. The snapshot must cover every
-    /// entry that the member had acknowledged and that others may rely on. Those end at `given_up`
+    /// entry that the member had acknowledged and that others may rely on. Those end at `discarded`
     /// or, if that isn't known, no later than the last entry here.
-    pub(super) fn want_anew(&mut self, from: NodeId, given_up: Option<LogIndex>, now: Time) {
+    pub(super) fn want_anew(&mut self, from: NodeId, discarded: Option<LogIndex>, now: Time) {
         let own = self.reach().last;
         // A follower that names the last entry that it has discarded has no journal left that a
         // snapshot could destroy. So its journal's end is set to position 0.
-        let last = given_up.map_or(own, |index| Chain { index, end: Position(0), ..own });
+        let last = discarded.map_or(own, |index| Chain { index, end: Position(0), ..own });
         let reach = Reach { last, applied: Chain::default() };
         let known = self.snapshots.members.get_mut(&from);
         if let Some(wanting) = known.filter(|sending| matches!(sending.stage, Stage::Wanting(_))) {
             wanting.heard = now;
-            if given_up.is_some() {
+            if discarded.is_some() {
                 wanting.stage = Stage::Wanting(reach);
             }
             return;
@@ -250,38 +250,44 @@ impl RaftGroup {
         Some(CatchUpWork::Note(LogLevel::Info, line))
     }
 
-    fn on_filled(&mut self, from: NodeId, filled: &Filled, unasked: bool, now: Time) {
-        let at = match filled.last.index {
-            LogIndex(0) => filled.offer.start,
-            _ => self.log.journal.entry_start(filled.last.end),
+    fn on_install_progress(
+        &mut self,
+        from: NodeId,
+        progress: &InstallProgress,
+        unasked: bool,
+        now: Time,
+    ) {
+        let at = match progress.last.index {
+            LogIndex(0) => progress.offer.start,
+            _ => self.log.journal.entry_start(progress.last.end),
         };
         let known = self.snapshots.members.get_mut(&from).filter(|sending| {
-            let same = sending.offer == filled.offer;
+            let same = sending.offer == progress.offer;
             same && !matches!(sending.stage, Stage::Wanting(_) | Stage::Done)
         });
         let Some(sending) = known else {
-            return self.take_over(from, filled, at, now);
+            return self.take_over(from, progress, at, now);
         };
         sending.heard = now;
         if at > sending.has {
             self.snapshots.stuck_since = None;
         }
-        sending.has = at.max(filled.offer.start);
+        sending.has = at.max(progress.offer.start);
         let taken = |SentPart { of, end }: &SentPart| match of {
-            PartOf::Checkpoint => *end <= filled.checkpoint,
-            PartOf::Journal => *end <= filled.flushed.0,
+            PartOf::Checkpoint => *end <= progress.checkpoint,
+            PartOf::Journal => *end <= progress.flushed.0,
         };
         sending.in_flight.retain(|part| !taken(part));
         match sending.stage {
             Stage::Offered(_) => {
-                sending.go_on(filled, at);
+                sending.go_on(progress, at);
                 self.snapshots.on_taken(from);
             }
             Stage::Fed(feed) if feed.reading().is_some() => {}
             // The member only reports unasked when it has heard nothing for a while and is idle. So
             // the parts in flight were lost, and are sent again.
             Stage::Checkpoint { .. } | Stage::Fed(_) | Stage::Sent if unasked => {
-                sending.go_on(filled, at);
+                sending.go_on(progress, at);
             }
             _ => {}
         }
@@ -289,10 +295,10 @@ impl RaftGroup {
 
     /// Continues a member's snapshot that this node didn't begin to send, or has forgotten. If the
     /// member has the checkpoint, any leader can send the rest. Otherwise it gets a new snapshot.
-    fn take_over(&mut self, from: NodeId, filled: &Filled, at: Position, now: Time) {
-        let offer = filled.offer;
+    fn take_over(&mut self, from: NodeId, progress: &InstallProgress, at: Position, now: Time) {
+        let offer = progress.offer;
         let has_rest = self.log.is_serving()
-            && filled.checkpoint == offer.checkpoint_bytes
+            && progress.checkpoint == offer.checkpoint_bytes
             && at >= self.log.journal.start()
             && offer.until.end <= self.log.applied().end;
         if !has_rest {
@@ -302,15 +308,15 @@ impl RaftGroup {
         }
         let mut sending = Sending::new(Stage::Sent, offer, None, now);
         sending.has = at;
-        sending.go_on(filled, at);
+        sending.go_on(progress, at);
         self.snapshots.members.insert(from, sending);
     }
 
-    /// Handles a finished read for a snapshot. `page` is `None` if the disk failed.
+    /// Handles a finished read for a snapshot. `buffer` is `None` if the disk failed.
     pub(crate) fn on_snapshot_read(
         &mut self,
         read: ReadId,
-        page: Option<Page>,
+        buffer: Option<Buffer>,
         now: Time,
     ) -> Vec<CatchUpWork> {
         let mut members = self.snapshots.members.iter();
@@ -319,8 +325,10 @@ impl RaftGroup {
             _ => false,
         });
         let first = match found {
-            Some((&node, _)) => self.snapshot_part(node, page, now),
-            None if self.log.replica.is_leader() => self.on_proofread(read, page.as_ref(), now),
+            Some((&node, _)) => self.snapshot_part(node, buffer, now),
+            None if self.log.replica.is_leader() => {
+                self.on_verification_read(read, buffer.as_ref(), now)
+            }
             None => return Vec::new(),
         };
         first.into_iter().chain(self.send_snapshots(now)).collect()
@@ -329,15 +337,15 @@ impl RaftGroup {
     fn snapshot_part(
         &mut self,
         node: NodeId,
-        page: Option<Page>,
+        buffer: Option<Buffer>,
         now: Time,
     ) -> Option<CatchUpWork> {
         let sending = self.snapshots.members.get_mut(&node)?;
         let Stage::Fed(feed) = &mut sending.stage else { return None };
         let until = sending.offer.until;
         let sent = Some(sending.sent).filter(|sent| sent.index.0 > 0);
-        let judge = Judge { log: &self.log, traced: &self.lineage };
-        match feed.on_read(&judge, page.as_ref(), sent, until.end) {
+        let judge = Judge { log: &self.log, traced: &self.checksum_chain };
+        match feed.on_read(&judge, buffer.as_ref(), sent, until.end) {
             Fed::Entries { last, bytes, .. } => {
                 sending.in_flight.push_back(SentPart { of: PartOf::Journal, end: last.end.0 });
                 sending.sent = last;
@@ -348,7 +356,7 @@ impl RaftGroup {
                 self.snapshots.metrics.sent_bytes += bytes as u64;
                 let (snapshot, of) = (until.index, PartOf::Journal);
                 let head = PartHead { snapshot, of, at: last.end.0 - bytes as u64 };
-                let part = ResponseSlice::Page { page: page?, start: 0, end: bytes };
+                let part = ResponseSlice::Buffer { buffer: buffer?, start: 0, end: bytes };
                 Some(CatchUpWork::Part { to: node, head, part })
             }
             Fed::Again => None,
@@ -382,8 +390,8 @@ impl RaftGroup {
 
     /// Resumes the transfers that have met damaged entries, after a repair.
     pub(crate) fn snapshots_repaired(&mut self) {
-        if let Some(proofread) = &mut self.snapshots.proofread {
-            proofread.not_before = Time(0);
+        if let Some(verification) = &mut self.snapshots.verification {
+            verification.not_before = Time(0);
         }
         for sending in self.snapshots.members.values_mut() {
             if matches!(sending.stage, Stage::Damaged(_)) {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::journal::Journal;
 use crate::replica::Members;
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::peers::snapshot_wire::{Filled, Offer, PartOf};
+use crate::shard::peers::snapshot_wire::{InstallProgress, Offer, PartOf};
 use crate::shard::peers::wire::Reach;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::feed::Feed;
@@ -40,7 +40,7 @@ pub struct Snapshots {
     pub(super) full: BTreeMap<NodeId, FullMember>,
     /// The last checkpoint that was taken for a snapshot.
     pub(super) kept: Option<Kept>,
-    pub(super) proofread: Option<Proofread>,
+    pub(super) verification: Option<Verification>,
     /// No other checkpoint is taken for a snapshot before this time.
     next_checkpoint: Option<Time>,
     /// The term in which this node leads. Reports of members from an earlier term are dropped.
@@ -133,7 +133,7 @@ pub(super) enum Stage {
 
 /// The progress of the leader's verification of its own journal, before it offers a snapshot.
 #[derive(Debug)]
-pub(super) struct Proofread {
+pub(super) struct Verification {
     pub feed: Feed,
     pub last: Option<Chain>,
     /// Where the next entry should lie.
@@ -163,12 +163,12 @@ impl Sending {
     }
 
     /// Resumes the transfer after the last part that the member reports to have.
-    pub(super) fn go_on(&mut self, filled: &Filled, at: Position) {
+    pub(super) fn go_on(&mut self, progress: &InstallProgress, at: Position) {
         self.in_flight.clear();
-        self.sent = filled.last;
-        self.stage = if filled.checkpoint < self.offer.checkpoint_bytes {
-            Stage::Checkpoint { at: filled.checkpoint }
-        } else if is_all(&self.offer, &filled.last) {
+        self.sent = progress.last;
+        self.stage = if progress.checkpoint < self.offer.checkpoint_bytes {
+            Stage::Checkpoint { at: progress.checkpoint }
+        } else if is_all(&self.offer, &progress.last) {
             Stage::Sent
         } else {
             Stage::Fed(Feed::new(at))
@@ -200,7 +200,7 @@ impl Snapshots {
         self.members.clear();
         self.full.clear();
         self.kept = None;
-        self.proofread = None;
+        self.verification = None;
     }
 
     /// Notes that this node leads in `term`. Returns whether the term is new, in which case all
@@ -299,7 +299,7 @@ impl Snapshots {
         });
         self.kept.take_if(|kept| self.members.is_empty() || kept.offer.start < journal.start());
         if self.members.is_empty() {
-            self.proofread = None;
+            self.verification = None;
         }
     }
 
@@ -355,7 +355,7 @@ impl Snapshots {
 
     /// Whether this member is installing a snapshot from this node, or only waits for this node to
     /// verify its journal first.
-    pub(super) fn is_filling(&self, node: NodeId) -> bool {
+    pub(super) fn is_installing(&self, node: NodeId) -> bool {
         let member = self.members.get(&node);
         member.is_some_and(|sending| {
             sending.waits_for_reads || !matches!(sending.stage, Stage::Wanting(_) | Stage::Done)

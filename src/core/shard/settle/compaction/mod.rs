@@ -9,16 +9,16 @@ use std::cmp::Reverse;
 
 use crate::dense::block::bytes_of;
 use crate::dense::jobs::outcomes::Outcomes;
-use crate::dense::jobs::rewrite::{Pieces, Round, Source};
+use crate::dense::jobs::rewrite::{OutputFiles, Round, Source};
 use crate::dense::{Block, Class, Cleaned};
 use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
-use crate::shard::log::evidence::Evidence;
+use crate::shard::log::read_barrier::BarrierProof;
 use crate::shard::log::settled::Waits;
 use crate::shard::settle::ages::Ages;
 use crate::shard::settle::context::{Allowed, Context};
-use crate::shard::settle::lanes::{Lanes, Proposal};
-use crate::shard::settle::rewrites::{self, piece_bytes};
+use crate::shard::settle::job_slots::{JobSlots, Proposal};
+use crate::shard::settle::rewrites::{self, output_bytes};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
@@ -35,7 +35,7 @@ pub(super) struct Compactor {
     pub tombstones: tombstones::Tombstones,
     /// Whether a round of compaction could reach a higher offset if the shard had a newer barrier
     /// proof.
-    pub needs_evidence: bool,
+    pub needs_proof: bool,
 }
 
 /// A partition whose compaction is due.
@@ -57,7 +57,7 @@ pub(super) struct Findings {
     pub waits: Vec<(PartitionKey, Waits)>,
     /// Whether `max.compaction.lag.ms` has passed for records that are still in the journal, and so
     /// must be settled before they can be compacted.
-    pub needs_pass: bool,
+    pub needs_settle_job: bool,
 }
 
 /// Sorts the rounds that are past their deadline to the front, and then those of the dirtiest
@@ -72,7 +72,7 @@ impl Compactor {
     pub fn check(
         &mut self,
         context: &Context<'_>,
-        lanes: &Lanes,
+        job_slots: &JobSlots,
         slots: impl IntoIterator<Item = usize>,
     ) -> Findings {
         let mut findings = Findings::default();
@@ -88,17 +88,17 @@ impl Compactor {
                 let first_dirty = cleaned.max(partition.log_start());
                 let age = self.dirty.of(partition, first_dirty, manifest, context.now.wallclock);
                 is_late = age >= Some(rules.max_lag_ms);
-                findings.needs_pass |= is_late && first_dirty >= partition.journal_from();
-                findings.needs_pass |= log.owed_compaction(partition, context.catalog)
+                findings.needs_settle_job |= is_late && first_dirty >= partition.journal_from();
+                findings.needs_settle_job |= log.owed_compaction(partition, context.catalog)
                     > Some(partition.journal_from());
             }
-            let Some(evidence) = context.evidence else {
+            let Some(proof) = context.proof else {
                 findings.waits.push((key, Waits::Members));
                 continue;
             };
             let settled_end = manifest.end(key).min(partition.high_watermark());
-            self.needs_evidence |= evidence.end(log, partition) < settled_end;
-            let reason = match self.round(context, lanes, partition, &rules, is_late, evidence) {
+            self.needs_proof |= proof.end(log, partition) < settled_end;
+            let reason = match self.round(context, job_slots, partition, &rules, is_late, proof) {
                 Ok(round) => {
                     findings.due.push(round);
                     Some(Waits::Turn)
@@ -121,11 +121,11 @@ impl Compactor {
     fn round(
         &self,
         context: &Context<'_>,
-        lanes: &Lanes,
+        job_slots: &JobSlots,
         partition: &Partition,
         rules: &Compaction,
         is_late: bool,
-        evidence: Evidence<'_>,
+        proof: BarrierProof<'_>,
     ) -> Result<DueRound, Option<Waits>> {
         let (key, log) = (partition.key, &context.group.log);
         let settled = &log.settled;
@@ -153,8 +153,8 @@ impl Compactor {
         // With a deadline, clock jumps count towards the age, so that a long downtime doesn't delay
         // compaction.
         let old_until = match rules.has_deadline() {
-            true => evidence.ago_with_jumps(rules.min_lag_ms),
-            false => evidence.ago(Some(rules.min_lag_ms)),
+            true => proof.ago_with_jumps(rules.min_lag_ms),
+            false => proof.ago(Some(rules.min_lag_ms)),
         };
         let is_old_enough =
             |block: &Block| rules.min_lag_ms == 0 || Some(block.max_timestamp) <= old_until;
@@ -163,7 +163,7 @@ impl Compactor {
         // Compaction stops short of the last record before an open transaction. That record must
         // stay, and compaction would drop it if it was aborted.
         let limit = if stable < end { last_stable } else { end };
-        let limit = limit.min(evidence.end(log, partition));
+        let limit = limit.min(proof.end(log, partition));
         let is_cleanable = |block: &&Block| block.next <= limit && is_old_enough(block);
         let (cleanable, held) = dirty.split_at(dirty.iter().take_while(is_cleanable).count());
         let cleanable_end = cleanable.last().map_or(cleaned, |block| block.next);
@@ -206,7 +206,7 @@ impl Compactor {
             ];
             return Err(reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason)));
         }
-        if !lanes.may_have_room(room_for_round(context, blocks), context.now.time) {
+        if !job_slots.may_have_room(room_for_round(context, blocks), context.now.time) {
             return Err(Some(Waits::Space));
         }
         let round = Round {
@@ -214,7 +214,7 @@ impl Compactor {
             tombstones_before: tombstones_before.unwrap_or_default(),
             last: last_stable,
             delete_retention_ms: rules.delete_retention_ms,
-            not_before: context.now.wallclock.max(evidence.wallclock().unwrap_or_default()),
+            not_before: context.now.wallclock.max(proof.wallclock().unwrap_or_default()),
         };
         Ok(DueRound { key, is_late, dirty_ppm: dirty_ppm as u32, round })
     }
@@ -223,7 +223,7 @@ impl Compactor {
     pub fn propose(
         &self,
         context: &mut Context<'_>,
-        lanes: &Lanes,
+        job_slots: &JobSlots,
         due: &[DueRound],
     ) -> Option<Proposal> {
         let log = &context.group.log;
@@ -235,8 +235,8 @@ impl Compactor {
             let blocks = log.settled.manifest.blocks_from(key, partition.log_start());
             let blocks = &blocks[..blocks.partition_point(|block| block.first < round.until)];
             let bytes_with_it = bytes + bytes_of(blocks);
-            let room = room_for_round(context, blocks).max(bytes_with_it.min(piece_room(context)));
-            if bytes < JOB_BYTES && lanes.may_have_room(room, context.now.time) {
+            let room = room_for_round(context, blocks).max(bytes_with_it.min(output_room(context)));
+            if bytes < JOB_BYTES && job_slots.may_have_room(room, context.now.time) {
                 bytes = bytes_with_it;
                 needs_bytes = room.max(needs_bytes);
                 sources.push(source_of_round(context, partition, blocks, round));
@@ -244,10 +244,15 @@ impl Compactor {
         }
         sources.sort_unstable_by_key(|source| source.key);
         let task = rewrites::task(context, Class::Compacted, sources, context.is_disk_full())?;
-        let more_pieces = (bytes / piece_bytes(context)) as u32;
-        let last = context.group.log.settled.manifest.skip_files(more_pieces);
-        let pieces = Pieces { bytes: piece_bytes(context), last, room: piece_room(context) };
-        Some(rewrites::propose(context, task.in_pieces(pieces, needs_bytes), needs_bytes))
+        let more_output_files = (bytes / output_bytes(context)) as u32;
+        let last = context.group.log.settled.manifest.skip_files(more_output_files);
+        let output_files =
+            OutputFiles { bytes: output_bytes(context), last, room: output_room(context) };
+        Some(rewrites::propose(
+            context,
+            task.in_output_files(output_files, needs_bytes),
+            needs_bytes,
+        ))
     }
 }
 
@@ -301,9 +306,9 @@ impl AroundLosses {
 /// The free disk space in bytes that compaction needs before it begins another output file. New
 /// files may free nothing for a while, as long as the old files have other live blocks. So on a
 /// full disk they leave half of the reserve, with which the old files can be rewritten.
-fn piece_room(context: &Context<'_>) -> u64 {
+fn output_room(context: &Context<'_>) -> u64 {
     let reserve = if context.is_disk_full() { context.config.segment_bytes / 2 } else { 0 };
-    piece_bytes(context) + reserve
+    output_bytes(context) + reserve
 }
 
 /// The free disk space that a round needs for these blocks. An old file only goes once all its
@@ -312,5 +317,5 @@ fn piece_room(context: &Context<'_>) -> u64 {
 fn room_for_round(context: &Context<'_>, blocks: &[Block]) -> u64 {
     let by_file = blocks.chunk_by(|block, next| block.file == next.file).map(bytes_of);
     let largest = by_file.max().filter(|_| !context.is_disk_full()).unwrap_or(0);
-    largest.max(piece_room(context)).min(bytes_of(blocks))
+    largest.max(output_room(context)).min(bytes_of(blocks))
 }

@@ -158,7 +158,7 @@ pub(in crate::shard::settle) fn cleaned_ago(
     key: PartitionKey,
     age_ms: i64,
 ) -> Offset {
-    let then = context.evidence.and_then(|evidence| evidence.ago(Some(age_ms)));
+    let then = context.proof.and_then(|proof| proof.ago(Some(age_ms)));
     let found = context.group.log.settled.manifest.cleaned(key).zip(then);
     found.map_or(Offset(0), |(cleaned, then)| cleaned.until_at(Wallclock(then)))
 }

@@ -10,17 +10,17 @@ use rustc_hash::FxHashMap;
 
 use crate::dense::Class;
 use crate::dense::block::TINY_RUN_BYTES;
+use crate::dense::dead_extents::Erasure;
 use crate::dense::jobs::Task;
 use crate::dense::jobs::keep::{Compacted, Keep};
 use crate::dense::jobs::settle::Stretch;
 use crate::dense::jobs::settler::Settler;
 use crate::dense::outline::{Outline, Run};
-use crate::dense::remains::Erasure;
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::settle::context::Context;
+use crate::shard::settle::job_slots::Proposal;
 use crate::shard::settle::keeping::MustGo;
-use crate::shard::settle::lanes::Proposal;
 use crate::shard::settle::pauses::WARNING_PAUSE;
 use crate::shard::settle::tiering::leaves_disk_soon;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, SMALL_BLOCK_BYTES, SMALL_RUN_BYTES};
@@ -35,7 +35,7 @@ const NO_COPIES_FOR: Duration = Duration::from_secs(60);
 const DENSE_PERCENT: u64 = 50;
 /// Like `DENSE_PERCENT`, for an idle journal. That has time for copies, and should waste little
 /// space.
-const RESTING_DENSE_PERCENT: u64 = 80;
+const IDLE_DENSE_PERCENT: u64 = 80;
 /// Like `DENSE_PERCENT`, for a segment of small runs.
 const FULL_PERCENT: u64 = 88;
 
@@ -84,8 +84,8 @@ impl Choice {
             return None;
         }
         let segment = SegmentId(start.0 / stretch.segment_bytes);
-        let is_resting = context.group.log.space.is_resting;
-        let percent = if is_resting { RESTING_DENSE_PERCENT } else { DENSE_PERCENT };
+        let is_idle = context.group.log.space.is_idle;
+        let percent = if is_idle { IDLE_DENSE_PERCENT } else { DENSE_PERCENT };
         let settled = &mut context.group.log.settled;
         // If a topic has `max.compaction.lag.ms`, copying the segment would be urgent, while the
         // small runs of a kept segment can be copied in the disk's idle time. So in that case small
@@ -102,7 +102,7 @@ impl Choice {
             }
             None => is_mostly_records(context, stretch, percent),
         };
-        let has_time_to_copy = is_resting || context.now.time >= self.no_copies_until;
+        let has_time_to_copy = is_idle || context.now.time >= self.no_copies_until;
         // A segment that was closed early to erase old values may be mostly empty, so it doesn't
         // show that the journal is quiet.
         if is_dense || stretch.until > must_go.erased_until {

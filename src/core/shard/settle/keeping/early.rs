@@ -20,7 +20,7 @@ use hutong_protocol::model::time::{Now, Time};
 
 /// How long the compacted partitions of a group have waited for a settle job.
 #[derive(Debug, Default)]
-pub(super) struct EarlyPasses {
+pub(super) struct EarlyJobs {
     waiting: FxHashMap<PartitionKey, Waiting>,
     /// The latest time at which a partition began to wait.
     newest_wait: Option<Time>,
@@ -40,7 +40,7 @@ struct Waiting {
     since: Time,
 }
 
-impl EarlyPasses {
+impl EarlyJobs {
     /// The partitions whose records must be settled now, before the journal is full. `slots` are
     /// the indexes to check in the Raft group's table of partitions.
     pub fn due(&mut self, context: &mut Context<'_>, slots: Range<usize>) -> Vec<PartitionKey> {

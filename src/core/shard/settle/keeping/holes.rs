@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::dense::jobs::settle::Pass;
+use crate::dense::jobs::settle::SettleProgress;
 use crate::shard::settle::context::Context;
 use crate::shard::settle::pauses::PAUSE;
 use hutong_protocol::model::position::Position;
@@ -36,7 +36,7 @@ impl Holes {
         // An operator who has set `hutong.retention.hold` wants nothing deleted, and may yet repair
         // the segment.
         let may_give_up = context.is_only_member()
-            && context.evidence.is_some()
+            && context.proof.is_some()
             && !context.catalog.broker_config().holds_retention;
         let lasting = self.0.iter().filter(|hole| hole.stops >= STOPS_MIN);
         may_give_up.then(|| lasting.map(|hole| hole.positions.clone()).collect())
@@ -44,19 +44,21 @@ impl Holes {
 
     /// Counts the holes that a settle job has found. If the job has stopped at one, returns how
     /// long the next job must wait.
-    pub fn on_pass(&mut self, pass: &Pass) -> Option<Duration> {
-        let found = pass.holes.iter().map(|positions| {
+    pub fn on_settle_job(&mut self, progress: &SettleProgress) -> Option<Duration> {
+        let found = progress.holes.iter().map(|positions| {
             let known = self.0.iter().find(|hole| hole.positions == *positions);
             let stops = known.map_or(1, |hole| hole.stops.saturating_add(1));
             Hole { positions: positions.clone(), stops }
         });
         // Only a job that has stopped at a hole searches the rest of the journal for more. After
         // any other job, the holes that it hasn't reached stay known.
-        let has_stopped = pass.damage.is_some() && !pass.holes.is_empty();
+        let has_stopped = progress.damage.is_some() && !progress.holes.is_empty();
         let not_reached = self.0.iter().filter(|Hole { positions, .. }| {
-            !has_stopped && positions.start >= pass.reached && !pass.holes.contains(positions)
+            !has_stopped
+                && positions.start >= progress.reached
+                && !progress.holes.contains(positions)
         });
         self.0 = found.chain(not_reached.cloned()).collect();
-        has_stopped.then_some(if pass.met_bad_sector { BAD_SECTOR_PAUSE } else { PAUSE })
+        has_stopped.then_some(if progress.met_bad_sector { BAD_SECTOR_PAUSE } else { PAUSE })
     }
 }

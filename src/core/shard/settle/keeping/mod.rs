@@ -14,19 +14,19 @@ mod holes;
 
 use std::ops::Range;
 
-use crate::dense::Lane;
+use crate::dense::JobSlot;
 use crate::dense::jobs::Task;
-use crate::dense::jobs::settle::{Pass, Settle, Stretch};
+use crate::dense::jobs::settle::{Settle, SettleProgress, Stretch};
 use crate::dense::jobs::settler::Settler;
 use crate::partition::Partition;
-use crate::partition::index::Landmark;
+use crate::partition::index::IndexEntry;
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::repair::FoundBy;
 use crate::shard::settle::context::Context;
+use crate::shard::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::settle::journal_claims::{first_needed, release, release_behind_damage};
-use crate::shard::settle::lanes::{Lanes, Proposal};
 use crate::shard::settle::pauses::{PAUSE, WARNING_PAUSE};
 use hutong_protocol::limits::JOURNAL_TIMES_MAX;
 use hutong_protocol::model::failure::IoFailure;
@@ -43,9 +43,9 @@ pub(super) struct Keeper {
     /// No settle job begins before this time.
     not_before: Time,
     choice: choice::Choice,
-    early: early::EarlyPasses,
+    early: early::EarlyJobs,
     holes: holes::Holes,
-    last_pass: Option<LastPass>,
+    last_job: Option<LastJob>,
     /// The segments that end before this position are settled as on a full disk, because an early
     /// settle job over them has found no room.
     no_room_until: Position,
@@ -65,7 +65,7 @@ pub(super) struct Keeper {
 
 /// The settle job that is running, or that ran last.
 #[derive(Clone, Copy, Debug)]
-struct LastPass {
+struct LastJob {
     stretch: Stretch,
     is_early: bool,
     /// When the job began, if it copies records.
@@ -90,7 +90,7 @@ impl MustGo {
 
 /// The facts about a group's partitions from which the next settle job is planned.
 #[derive(Debug, Default)]
-pub(super) struct PassNotes {
+pub(super) struct SettleNotes {
     /// The position of the oldest entry that any partition needs.
     pub oldest: Position,
     /// The position up to which the journal was applied and on disk when the search through the
@@ -113,13 +113,13 @@ pub(super) struct Settlers {
 
 impl Keeper {
     /// The position at which the last settle job was to end.
-    pub fn last_pass_until(&self) -> Position {
-        self.last_pass.map_or(Position(0), |pass| pass.stretch.until)
+    pub fn last_job_until(&self) -> Position {
+        self.last_job.map_or(Position(0), |job| job.stretch.until)
     }
 
     /// Whether the last settle job was an early one.
-    pub fn was_last_pass_early(&self) -> bool {
-        self.last_pass.is_some_and(|pass| pass.is_early)
+    pub fn was_last_job_early(&self) -> bool {
+        self.last_job.is_some_and(|job| job.is_early)
     }
 
     /// Sets the earliest time for the next settle job.
@@ -144,12 +144,12 @@ impl Keeper {
     pub fn propose(
         &mut self,
         context: &mut Context<'_>,
-        lanes: &Lanes,
+        job_slots: &JobSlots,
         must_go: MustGo,
-        notes: PassNotes,
+        notes: SettleNotes,
     ) -> Option<Proposal> {
         checkpoint_if_it_frees(context, must_go, &notes);
-        let PassNotes { oldest, limit, settlers, .. } = notes;
+        let SettleNotes { oldest, limit, settlers, .. } = notes;
         let segment_bytes = context.config.segment_bytes;
         let segment_end = Position((oldest.0 + 1).next_multiple_of(segment_bytes));
         // The length of the journal without its oldest segment.
@@ -164,8 +164,8 @@ impl Keeper {
             let is_urged = !context.group.log.settled.urged.is_empty();
             is_far_behind || oldest < must_go.erased_until || is_urged
         };
-        if lanes.is_running(Lane::Settle) {
-            return is_urgent(context).then_some(Proposal::Hurry(Lane::Settle));
+        if job_slots.is_running(JobSlot::Settle) {
+            return is_urgent(context).then_some(Proposal::Hurry(JobSlot::Settle));
         }
         context.group.log.settled.write_throttle.set(None);
         if !context.has_come(self.not_before) {
@@ -173,7 +173,7 @@ impl Keeper {
         }
 
         let segment_must_go = oldest < must_go.until();
-        let is_short = later_bytes <= if context.group.log.space.is_resting { 0 } else { size };
+        let is_short = later_bytes <= if context.group.log.space.is_idle { 0 } else { size };
         let is_early = is_short && !segment_must_go;
         let settlers = match (settlers, is_early) {
             (Some(listed), true) => listed.early,
@@ -209,10 +209,10 @@ impl Keeper {
         if let Some(keeping) = keeping {
             let stretch = keeping.stretch;
             self.choice.has_failed = false;
-            self.last_pass = Some(LastPass { stretch, is_early, copy_began: None });
+            self.last_job = Some(LastJob { stretch, is_early, copy_began: None });
             return Some(keeping.propose(context, settlers, is_urgent));
         }
-        self.last_pass = Some(LastPass { stretch, is_early, copy_began: Some(context.now.time) });
+        self.last_job = Some(LastJob { stretch, is_early, copy_began: Some(context.now.time) });
         if let Some(speed) = self.copy_speed.take().filter(|_| is_overlong) {
             self.slow_producers(context, speed);
         }
@@ -271,11 +271,11 @@ impl Keeper {
         settlers: &[Settler],
         entry: Position,
     ) -> bool {
-        if context.group.is_filling() || entry >= context.group.log.applied().end {
+        if context.group.is_installing() || entry >= context.group.log.applied().end {
             return false;
         }
         for settler in settlers {
-            let next = Landmark {
+            let next = IndexEntry {
                 offset: settler.next,
                 entry,
                 bytes_before: settler.bytes_before,
@@ -292,27 +292,31 @@ impl Keeper {
     /// Handles a finished settle job, whose files are already in the manifest. Returns the position
     /// of an entry at which the job has stopped, if the entry is damaged and no repair of it can
     /// begin.
-    pub fn on_pass(&mut self, context: &mut Context<'_>, pass: &Pass) -> Option<Position> {
-        let is_same_journal = self.release(context, &pass.settlers, pass.reached);
+    pub fn on_settle_job(
+        &mut self,
+        context: &mut Context<'_>,
+        progress: &SettleProgress,
+    ) -> Option<Position> {
+        let is_same_journal = self.release(context, &progress.settlers, progress.reached);
         let has_released = std::mem::take(&mut self.has_released);
         if !is_same_journal {
             return None;
         }
         let now = context.now.time;
         if has_released {
-            self.copy_speed = self.last_pass.and_then(|last| {
-                let bytes = pass.reached.0.saturating_sub(last.stretch.from.0);
+            self.copy_speed = self.last_job.and_then(|last| {
+                let bytes = progress.reached.0.saturating_sub(last.stretch.from.0);
                 (bytes * 1000).checked_div(now.since(last.copy_began?).as_millis() as u64)
             });
         } else {
             self.not_before = now + PAUSE;
         }
-        if let Some(pause) = self.holes.on_pass(pass) {
+        if let Some(pause) = self.holes.on_settle_job(progress) {
             self.not_before = now + pause;
         }
-        let Some((at, crc)) = pass.damage else {
-            let stretch = self.last_pass.map(|last| last.stretch);
-            let unmoved = stretch.filter(|stretch| stretch.from == pass.reached);
+        let Some((at, crc)) = progress.damage else {
+            let stretch = self.last_job.map(|last| last.stretch);
+            let unmoved = stretch.filter(|stretch| stretch.from == progress.reached);
             self.last_entry = unmoved.map(|stretch| stretch.from..stretch.limit);
             return None;
         };
@@ -328,16 +332,16 @@ impl Keeper {
     /// pause for each could take hours.
     pub fn on_repaired(&mut self, context: &mut Context<'_>, at: Position) {
         if let Some(place) = self.stopped_at.take_if(|place| place.at == at) {
-            context.repairs.trace(place, self.last_pass_until(), FoundBy::Settling);
+            context.repairs.trace(place, self.last_job_until(), FoundBy::Settling);
         }
     }
 
     /// Notes that the disk had no room for the files of the last settle job. Returns whether jobs
     /// over whole segments can take its place, since these may use the disk's reserve.
     pub fn on_no_room(&mut self) -> bool {
-        let early = self.last_pass.filter(|pass| !pass.stretch.may_use_reserve);
-        if let Some(pass) = early {
-            self.no_room_until = pass.stretch.limit;
+        let early = self.last_job.filter(|job| !job.stretch.may_use_reserve);
+        if let Some(job) = early {
+            self.no_room_until = job.stretch.limit;
         }
         early.is_some()
     }
@@ -345,7 +349,7 @@ impl Keeper {
     /// Notes that the last settle job couldn't keep its segment as a dense file, so that the next
     /// one copies it.
     pub fn on_unkept(&mut self, context: &mut Context<'_>, failure: Option<IoFailure>) {
-        self.choice.on_unkept(context, self.last_pass_until(), failure);
+        self.choice.on_unkept(context, self.last_job_until(), failure);
     }
 }
 
@@ -378,11 +382,11 @@ fn settler(context: &Context<'_>, partition: &Partition) -> Option<Settler> {
 
 /// Takes a checkpoint if only the age of the last one keeps a segment from being removed, or a
 /// tombstone from being dropped.
-fn checkpoint_if_it_frees(context: &mut Context<'_>, must_go: MustGo, notes: &PassNotes) {
+fn checkpoint_if_it_frees(context: &mut Context<'_>, must_go: MustGo, notes: &SettleNotes) {
     if context.group.log.checkpoint.is_writing() {
         return;
     }
-    let size = if context.group.log.space.is_resting { 0 } else { intended_size(context) };
+    let size = if context.group.log.space.is_idle { 0 } else { intended_size(context) };
     let log = &mut context.group.log;
     let segment = |position| log.journal.locate(position).0;
     let is_before_oldest_segment = |position| segment(position) < segment(notes.oldest);

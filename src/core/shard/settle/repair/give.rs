@@ -6,13 +6,13 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::dense::jobs::Task;
-use crate::dense::jobs::copy::{Give, Given, Parcel};
+use crate::dense::jobs::copy::{BatchRange, Give, Given};
 use crate::dense::manifest::Flaw;
 use crate::dense::{Block, Cleaned};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::settled_wire::{SettledAnswer, Wanted};
 use crate::shard::settle::context::Context;
-use crate::shard::settle::lanes::Proposal;
+use crate::shard::settle::job_slots::Proposal;
 use crate::shard::settle::repair::damage::on_rotten;
 use crate::shard::settle::repair::pending_deletions::PendingDeletions;
 use hutong_protocol::limits::{
@@ -68,7 +68,7 @@ impl Giver {
     pub fn on_given(&mut self, context: &mut Context<'_>, given: Given) -> Option<Proposal> {
         context.group.snapshots.reads_settled_for = None;
         if let Some(PendingAnswer { reply, done, next }) = self.current.take() {
-            let answer = SettledAnswer::Records { parcels: given.parcels, done, next };
+            let answer = SettledAnswer::Records { batch_ranges: given.batch_ranges, done, next };
             context.peers.answer(reply, |out| answer.encode(out));
         }
         for (key, block) in given.rotten {
@@ -81,43 +81,45 @@ impl Giver {
     fn read_next(&mut self, context: &mut Context<'_>) -> Option<Proposal> {
         let Question { from, wanted, reply } = self.waiting.pop_front()?;
         let mut answer = PendingAnswer { reply, done: 0, next: Offset(0) };
-        let mut parcels = Vec::new();
+        let mut batch_ranges = Vec::new();
         let mut bytes = 0;
         let deletions = PendingDeletions::for_member(context, from);
         'ranges: for (key, offsets) in wanted {
             // Records that are still in the journal here are settled first, and sent when the
             // member asks again.
             context.group.log.urge_settling(key, offsets.end);
-            for (parcel, block) in empty_parcels(context, from, key, offsets.clone()) {
-                if bytes >= SETTLED_ANSWER_BYTES || parcels.len() == SETTLED_QUESTION_ITEMS_MAX {
-                    answer.next = parcel.offsets.start;
+            for (batch_range, block) in empty_ranges(context, from, key, offsets.clone()) {
+                if bytes >= SETTLED_ANSWER_BYTES || batch_ranges.len() == SETTLED_QUESTION_ITEMS_MAX
+                {
+                    answer.next = batch_range.offsets.start;
                     break 'ranges;
                 }
                 bytes += block.map_or(0, |block| block.bytes as usize);
-                parcels.push((parcel, block));
+                batch_ranges.push((batch_range, block));
             }
             answer.done += 1;
             // Notices of records that are about to be deleted may not fit into the answer. They are
             // then sent when the other node asks again, for fewer records.
-            let room = SETTLED_QUESTION_ITEMS_MAX - parcels.len();
-            let being_deleted = deletions.parcels(context, key, offsets).into_iter().take(room);
-            parcels.extend(being_deleted.map(|parcel| (parcel, None)));
+            let room = SETTLED_QUESTION_ITEMS_MAX - batch_ranges.len();
+            let being_deleted =
+                deletions.batch_ranges(context, key, offsets).into_iter().take(room);
+            batch_ranges.extend(being_deleted.map(|batch_range| (batch_range, None)));
         }
         context.group.snapshots.gives_settled(from, bytes);
         self.current = Some(answer);
-        Some(Proposal::start(Task::Give(Give::new(parcels)), true))
+        Some(Proposal::start(Task::Give(Give::new(batch_ranges)), true))
     }
 }
 
 /// Lists in order all that this node can tell another one about a partition's `offsets`, without
 /// reading any batches. Each part that has records comes with the block from which a job reads
 /// them.
-fn empty_parcels(
+fn empty_ranges(
     context: &Context<'_>,
     asker: NodeId,
     key: PartitionKey,
     offsets: Range<Offset>,
-) -> impl Iterator<Item = (Parcel, Option<Block>)> {
+) -> impl Iterator<Item = (BatchRange, Option<Block>)> {
     let log = &context.group.log;
     let deleted_end = match log.partitions.by_key(key) {
         _ if context.catalog.was_deleted(key) => offsets.end,
@@ -126,7 +128,7 @@ fn empty_parcels(
     };
     // Deleted records are sent as an empty range. The member will learn from its own journal that
     // they were deleted.
-    let deleted = Parcel {
+    let deleted = BatchRange {
         key,
         offsets: offsets.start..deleted_end,
         max_timestamp: i64::MIN,
@@ -138,7 +140,7 @@ fn empty_parcels(
     // only asks for such records if the bucket has lost them. So it gets the blocks on this disk.
     let is_rescue = log.replica.leader() == Some(asker);
     let packed_end = if is_rescue { deleted_end } else { log.stores.packs.end(key) };
-    let packed = Parcel::packed(key, deleted_end..packed_end.clamp(deleted_end, offsets.end));
+    let packed = BatchRange::packed(key, deleted_end..packed_end.clamp(deleted_end, offsets.end));
 
     let rest = packed.offsets.end..offsets.end;
     let manifest = &log.settled.manifest;
@@ -150,8 +152,8 @@ fn empty_parcels(
     let with_batches = blocks.map(move |block| {
         let block @ Block { first, next, max_timestamp, .. } = block.within(rest.clone());
         let (offsets, batches) = (first..next, Bytes::new());
-        (Parcel { key, offsets, max_timestamp, purged, dropped, batches }, Some(block))
+        (BatchRange { key, offsets, max_timestamp, purged, dropped, batches }, Some(block))
     });
     let all = [(deleted, None), (packed, None)].into_iter().chain(with_batches);
-    all.filter(|(parcel, _)| !parcel.offsets.is_empty())
+    all.filter(|(batch_range, _)| !batch_range.offsets.is_empty())
 }

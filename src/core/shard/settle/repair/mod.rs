@@ -3,23 +3,23 @@
 //! - `damage`: marks a damaged block or file in the manifest, for any reader that finds one
 //! - `scrub`: searches the dense files for damage
 //! - `pull`: fetches missing records from another member
-//! - `visit`: a repair session: the requests to one member, and the records that it has sent
-//! - `wrecks`: salvages the intact batches of damaged blocks
+//! - `session`: a repair session: the requests to one member, and the records that it has sent
+//! - `damaged_blocks`: salvages the intact batches of damaged blocks
 //! - `refetch`: frees space for a snapshot that doesn't fit on the disk
 //! - `give`: answers the questions of a member that lacks records
 //! - `pending_deletions`: lets a snapshot finish without records that the leader has deleted
 
 pub(super) mod damage;
+mod damaged_blocks;
 mod give;
 mod pending_deletions;
 mod pull;
 mod refetch;
 mod scrub;
-mod visit;
-mod wrecks;
+mod session;
 
 use crate::shard::settle::context::Context;
-use crate::shard::settle::lanes::Proposal;
+use crate::shard::settle::job_slots::Proposal;
 use hutong_protocol::model::failure::IoFailure;
 
 /// Proposes the jobs that check and repair one group's dense files.
@@ -36,7 +36,7 @@ impl Repairer {
     /// compacted them further.
     pub fn refetch(&mut self, context: &mut Context<'_>) -> Option<Proposal> {
         let (file, wanted) = self.refetch.next_file(context)?;
-        self.pull.visit(context, wanted, Some(file))
+        self.pull.begin_session(context, wanted, Some(file))
     }
 
     /// Handles the result of the job that writes another member's records to disk.

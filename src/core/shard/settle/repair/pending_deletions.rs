@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::dense::jobs::copy::Parcel;
+use crate::dense::jobs::copy::BatchRange;
 use crate::metadata::{Applied, Catalog, Command};
 use crate::shard::log::entry::ControlItem;
 use crate::shard::peers::settled_wire::Wanted;
@@ -54,12 +54,12 @@ impl PendingDeletions {
 
     /// A batch range that announces a pending deletion, for each part of these offsets that this
     /// node lacks and is about to delete.
-    pub fn parcels(
+    pub fn batch_ranges(
         &self,
         context: &Context<'_>,
         key: PartitionKey,
         offsets: Range<Offset>,
-    ) -> Vec<Parcel> {
+    ) -> Vec<BatchRange> {
         let log = &context.group.log;
         let Some((until, partition)) = self.0.get(&key).zip(log.partitions.by_key(key)) else {
             return Vec::new();
@@ -67,7 +67,7 @@ impl PendingDeletions {
         let gaps = log.settled.missing(partition).into_iter();
         let gaps =
             gaps.map(|gap| gap.start.max(offsets.start)..gap.end.min(offsets.end).min(*until));
-        gaps.filter(|gap| !gap.is_empty()).map(|gap| Parcel::being_deleted(key, gap)).collect()
+        gaps.filter(|gap| !gap.is_empty()).map(|gap| BatchRange::being_deleted(key, gap)).collect()
     }
 }
 

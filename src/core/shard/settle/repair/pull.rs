@@ -5,23 +5,23 @@
 //! that is missing, and ends with one new dense file.
 //!
 //! If the member's block is damaged too, it sends the batches that look intact. This node tries to
-//! repair its own block with them (`wrecks`), and can then send the member its missing records in
-//! turn.
+//! repair its own block with them (`damaged_blocks`), and can then send the member its missing
+//! records in turn.
 
 use std::time::Duration;
 
 use crate::dense::cleaned::FinishedRound;
-use crate::dense::jobs::copy::{Parcel, Store};
+use crate::dense::jobs::copy::{BatchRange, Store};
 use crate::dense::jobs::{NewFile, Task};
-use crate::dense::{Block, Cleaned, Lane};
+use crate::dense::{Block, Cleaned, JobSlot};
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::settled_wire::{SettledAnswer, Wanted};
 use crate::shard::settle::context::{Allowed, Context};
+use crate::shard::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::settle::journal_claims::{first_needed, release};
-use crate::shard::settle::lanes::{Lanes, Proposal};
 use crate::shard::settle::pauses::{Backoff, PAUSE};
-use crate::shard::settle::repair::visit::{Replacing, Visit};
-use crate::shard::settle::repair::wrecks::{self, Salvaged};
+use crate::shard::settle::repair::damaged_blocks::{self, Salvaged};
+use crate::shard::settle::repair::session::{RepairSession, Replacing};
 use crate::shard::settle::repair::{pending_deletions, refetch};
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey};
@@ -40,7 +40,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(300);
 pub(in crate::shard::settle) struct Pull {
     /// No repair session begins before this time.
     not_before: Time,
-    visit: Option<Visit>,
+    session: Option<RepairSession>,
     /// How often the timeout has been doubled.
     doublings: u32,
     /// Set while a job stores the batch ranges that a repair session has fetched.
@@ -50,7 +50,7 @@ pub(in crate::shard::settle) struct Pull {
     backoff: Backoff,
     /// How many repair sessions have brought nothing. This count chooses the next member to ask,
     /// round-robin.
-    vain_visits: usize,
+    vain_sessions: usize,
     /// Whether the last fruitless attempt to fetch missing records has completed a turn through all
     /// members of the Raft group.
     has_asked_all: bool,
@@ -86,7 +86,7 @@ pub(super) enum Purpose {
 impl Pull {
     /// Whether a repair session is under way.
     pub fn is_asking(&self) -> bool {
-        self.visit.is_some()
+        self.session.is_some()
     }
 
     /// Whether the running rewrite stores records that were fetched from another member.
@@ -119,10 +119,10 @@ impl Pull {
 
     /// Begins to ask another member if this node lacks settled records. Stops waiting for a member
     /// whose answer is overdue.
-    pub fn propose(&mut self, context: &mut Context<'_>, lanes: &Lanes) -> Option<Proposal> {
-        if let Some(visit) = self.visit.take_if(|visit| context.has_come(visit.deadline)) {
+    pub fn propose(&mut self, context: &mut Context<'_>, job_slots: &JobSlots) -> Option<Proposal> {
+        if let Some(session) = self.session.take_if(|session| context.has_come(session.deadline)) {
             self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
-            return self.end_visit(context, visit);
+            return self.end_session(context, session);
         }
         let settled = &context.group.log.settled;
         let has_loss = settled.may_lack || !settled.manifest.unreadable.is_empty();
@@ -130,10 +130,10 @@ impl Pull {
             return None;
         }
         let has_others = !context.is_only_member();
-        if lanes.is_running(Lane::Rewrite) {
+        if job_slots.is_running(JobSlot::Rewrite) {
             // The repair needs the job slot for rewrites, so the job in that slot is hurried. If it
             // only ran in the disk's idle time, it could delay the repair for hours.
-            return has_others.then_some(Proposal::Hurry(Lane::Rewrite));
+            return has_others.then_some(Proposal::Hurry(JobSlot::Rewrite));
         }
         if !context.has_come(self.not_before) {
             return None;
@@ -151,20 +151,26 @@ impl Pull {
         if !has_others || has_asked_all {
             // No other member has the records, so the intact batches of this node's damaged blocks
             // are salvaged. The others may lack just those batches.
-            let wrecks = self.salvaged.next_wrecks(context, &wanted);
-            if !wrecks.is_empty() {
-                return self.store(context, Vec::new(), Vec::new(), &wrecks, Purpose::Repair);
+            let damaged_blocks = self.salvaged.next_damaged_blocks(context, &wanted);
+            if !damaged_blocks.is_empty() {
+                return self.store(
+                    context,
+                    Vec::new(),
+                    Vec::new(),
+                    &damaged_blocks,
+                    Purpose::Repair,
+                );
             }
         }
         if !has_others {
             return None;
         }
         wanted.extend(self.bypass_lost_entry(context));
-        self.visit(context, wanted, None)
+        self.begin_session(context, wanted, None)
     }
 
     /// Begins a repair session, which asks a member for these records.
-    pub fn visit(
+    pub fn begin_session(
         &mut self,
         context: &mut Context<'_>,
         mut wanted: Vec<Wanted>,
@@ -177,9 +183,9 @@ impl Pull {
         // have been replaced since.
         let mut members = Vec::from_iter(context.group.snapshot_sender());
         members.extend(context.other_members());
-        let member = members[self.vain_visits % members.len()];
+        let member = members[self.vain_sessions % members.len()];
         wanted.sort_by_cached_key(|(key, offsets)| (context.class_of(*key), *key, offsets.start));
-        self.ask(context, Visit::new(member, wanted, refetches))
+        self.ask(context, RepairSession::new(member, wanted, refetches))
     }
 
     /// Lists the missing records. It logs when records first go missing, and when none are missing
@@ -214,14 +220,14 @@ impl Pull {
     /// Frees the partitions from needing the journal up to an unrepairable entry. Returns the
     /// records that some of them must first get from another replica.
     fn bypass_lost_entry(&mut self, context: &mut Context<'_>) -> Vec<Wanted> {
-        let lost = self.lost_entry.take().filter(|_| !context.group.is_filling());
+        let lost = self.lost_entry.take().filter(|_| !context.group.is_installing());
         let Some(lost) = lost else { return Vec::new() };
         let mut wanted = Vec::new();
         let mut releases = Vec::new();
         for partition in context.group.log.partitions.iter() {
             if first_needed(context, partition).is_some_and(|position| position <= lost) {
                 self.lost_entry = Some(lost);
-                let next = partition.index.landmark_behind(lost, partition.log_end());
+                let next = partition.index.index_entry_behind(lost, partition.log_end());
                 let end = next.offset.min(partition.high_watermark());
                 let missing = context.group.log.settled.unsettled(partition, end);
                 wanted.extend(missing.into_iter().map(|offsets| (partition.key, offsets)));
@@ -236,12 +242,12 @@ impl Pull {
 
     /// Sends the next request of a repair session, or ends the session if the member can't be
     /// reached.
-    fn ask(&mut self, context: &mut Context<'_>, mut visit: Visit) -> Option<Proposal> {
+    fn ask(&mut self, context: &mut Context<'_>, mut session: RepairSession) -> Option<Proposal> {
         let deadline = context.now.time + ANSWER_TIMEOUT * (1 << self.doublings);
-        if !visit.ask(context, deadline) {
-            return self.end_visit(context, visit);
+        if !session.ask(context, deadline) {
+            return self.end_session(context, session);
         }
-        self.visit = Some(visit);
+        self.session = Some(session);
         None
     }
 
@@ -254,25 +260,31 @@ impl Pull {
         number: u64,
         answer: SettledAnswer,
     ) -> Option<Proposal> {
-        let mut visit =
-            self.visit.take_if(|visit| (visit.member, visit.number) == (from, number))?;
+        let mut session =
+            self.session.take_if(|session| (session.member, session.number) == (from, number))?;
         if context.now.time.since(Time(number)) < ANSWER_TIMEOUT / 2 {
             self.doublings = 0;
         }
-        match visit.on_answer(context, &mut self.replacing, answer) {
-            true => self.ask(context, visit),
-            false => self.end_visit(context, visit),
+        match session.on_answer(context, &mut self.replacing, answer) {
+            true => self.ask(context, session),
+            false => self.end_session(context, session),
         }
     }
 
-    fn end_visit(&mut self, context: &mut Context<'_>, visit: Visit) -> Option<Proposal> {
-        let Visit { parcels, spares, wanted, being_deleted, refetches, .. } = visit;
+    fn end_session(
+        &mut self,
+        context: &mut Context<'_>,
+        session: RepairSession,
+    ) -> Option<Proposal> {
+        let RepairSession {
+            batch_ranges, salvaged_batches, wanted, being_deleted, refetches, ..
+        } = session;
         self.being_deleted = being_deleted;
         let purpose = match refetches {
             None => Purpose::Repair,
             // Refetched records are only stored if they replace the whole old file. A partial
             // replacement would use the disk's reserve, and free nothing.
-            Some(file) if wanted.is_empty() && refetch::pays(context, file, &parcels) => {
+            Some(file) if wanted.is_empty() && refetch::pays(context, file, &batch_ranges) => {
                 Purpose::Refetch
             }
             Some(_) => {
@@ -280,42 +292,43 @@ impl Pull {
                 return None;
             }
         };
-        let wrecks = wrecks::of_spares(context, &spares);
-        self.store(context, parcels, spares, &wrecks, purpose)
+        let damaged_blocks = damaged_blocks::of_salvaged(context, &salvaged_batches);
+        self.store(context, batch_ranges, salvaged_batches, &damaged_blocks, purpose)
     }
 
-    /// Proposes to write a dense file with the records from another node (`parcels`), and with the
-    /// batches that can be salvaged from this node's damaged blocks (`wrecks`).
+    /// Proposes to write a dense file with the records from another node (`batch_ranges`), and with
+    /// the batches that can be salvaged from this node's damaged blocks (`damaged_blocks`).
     fn store(
         &mut self,
         context: &mut Context<'_>,
-        mut parcels: Vec<Parcel>,
-        spares: Vec<Parcel>,
-        wrecks: &[(PartitionKey, Block)],
+        mut batch_ranges: Vec<BatchRange>,
+        salvaged_batches: Vec<BatchRange>,
+        damaged_blocks: &[(PartitionKey, Block)],
         purpose: Purpose,
     ) -> Option<Proposal> {
-        let wrecks = wrecks::add_parcels(context, &mut parcels, wrecks);
-        if parcels.is_empty() || context.group.following.is_closed() {
-            self.on_vain_visit(context);
+        let damaged_blocks = damaged_blocks::add_ranges(context, &mut batch_ranges, damaged_blocks);
+        if batch_ranges.is_empty() || context.group.following.is_closed() {
+            self.on_vain_session(context);
             return None;
         }
-        let class = context.class_of(parcels[0].key);
-        let by_partition = parcels.chunk_by(|parcel, next| parcel.key == next.key);
-        let cleaned = by_partition.filter_map(|parcels| cleaned_with(context, parcels)).collect();
+        let class = context.class_of(batch_ranges[0].key);
+        let by_partition = batch_ranges.chunk_by(|batch_range, next| batch_range.key == next.key);
+        let cleaned =
+            by_partition.filter_map(|batch_ranges| cleaned_with(context, batch_ranges)).collect();
         let output = NewFile { file: context.group.log.settled.manifest.next_file(), class };
-        let mut store = Store::new(output, parcels, cleaned);
+        let mut store = Store::new(output, batch_ranges, cleaned);
         store.frees_space = purpose == Purpose::Refetch;
-        store.wrecks = wrecks;
-        store.spares = spares;
+        store.damaged_blocks = damaged_blocks;
+        store.salvaged_batches = salvaged_batches;
         self.storing = Some(purpose);
         Some(Proposal::start(Task::Store(store), true))
     }
 
     /// Notes that a repair session has brought no records, so that the next one asks another
     /// member.
-    pub fn on_vain_visit(&mut self, context: &mut Context<'_>) {
-        self.vain_visits += 1;
-        self.has_asked_all = self.vain_visits.is_multiple_of(context.other_members().len() + 1);
+    pub fn on_vain_session(&mut self, context: &mut Context<'_>) {
+        self.vain_sessions += 1;
+        self.has_asked_all = self.vain_sessions.is_multiple_of(context.other_members().len() + 1);
         self.not_before = context.now.time + if self.has_asked_all { PAUSE } else { RETRY_PAUSE };
         // Other jobs can use the job slot for rewrites until the next member is asked for records.
         context.group.log.settled.plan_now();
@@ -345,7 +358,7 @@ impl Pull {
                 self.backoff = Backoff::default();
                 context.group.log.space.refused = None;
             }
-            Some(IoFailure::NoSpace) if context.group.is_filling() => {
+            Some(IoFailure::NoSpace) if context.group.is_installing() => {
                 context.group.log.space.refused = Some(now);
                 self.not_before = now + self.backoff.lengthen();
             }
@@ -362,7 +375,7 @@ impl Pull {
 
 /// Logs the first missing records, and what is done about them.
 fn log_loss(context: &mut Context<'_>, (key, offsets): &Wanted) {
-    let (level, then) = if context.group.is_filling() {
+    let (level, then) = if context.group.is_installing() {
         (LogLevel::Info, "They are fetched as a part of the snapshot")
     } else if context.is_only_member() {
         let cure = "Their consumers get KAFKA_STORAGE_ERROR; restore a backup, or delete the \
@@ -380,11 +393,14 @@ fn log_loss(context: &mut Context<'_>, (key, offsets): &Wanted) {
 
 /// The state of a partition's compaction once these fetched batch ranges are stored. `None` if it
 /// was never compacted, here or on the member that sent them.
-fn cleaned_with(context: &Context<'_>, parcels: &[Parcel]) -> Option<(PartitionKey, Cleaned)> {
-    let key = parcels[0].key;
+fn cleaned_with(
+    context: &Context<'_>,
+    batch_ranges: &[BatchRange],
+) -> Option<(PartitionKey, Cleaned)> {
+    let key = batch_ranges[0].key;
     let own = context.group.log.settled.manifest.cleaned(key);
     let mut cleaned = own.cloned().unwrap_or_default();
-    for Parcel { offsets, purged, dropped, .. } in parcels {
+    for BatchRange { offsets, purged, dropped, .. } in batch_ranges {
         // `dropped` is raised no further than this node's blocks are known to be up to date. Later
         // blocks may have values whose tombstones the sender has dropped, and a restart must notice
         // that again.

@@ -6,7 +6,7 @@
 //! disk.
 
 use crate::dense::Block;
-use crate::dense::jobs::copy::Parcel;
+use crate::dense::jobs::copy::BatchRange;
 use crate::shard::peers::settled_wire::Wanted;
 use crate::shard::settle::context::Context;
 use crate::shard::settle::pauses::Backoff;
@@ -64,10 +64,10 @@ fn compacted_in(context: &Context<'_>, file: DenseId) -> Vec<Wanted> {
 
 /// Whether these fetched batch ranges are more than a quarter smaller than the blocks of the file
 /// that they would replace.
-pub(super) fn pays(context: &Context<'_>, file: DenseId, parcels: &[Parcel]) -> bool {
+pub(super) fn pays(context: &Context<'_>, file: DenseId, batch_ranges: &[BatchRange]) -> bool {
     let mut old_bytes = 0;
     let mut new_bytes = 0;
-    for Parcel { key, offsets, batches, .. } in parcels {
+    for BatchRange { key, offsets, batches, .. } in batch_ranges {
         let blocks = context.group.log.settled.manifest.blocks_from(*key, offsets.start).iter();
         let replaced = blocks.take_while(|block| block.next <= offsets.end);
         let bytes = |block: &Block| u64::from(block.bytes);

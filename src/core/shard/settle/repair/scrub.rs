@@ -14,7 +14,7 @@ use crate::dense::jobs::check::{Check, Checked};
 use crate::dense::manifest::Flaw;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::settle::context::Context;
-use crate::shard::settle::lanes::Proposal;
+use crate::shard::settle::job_slots::Proposal;
 use crate::shard::settle::repair::damage::{on_rotten, on_unreadable};
 use hutong_protocol::model::ids::DenseId;
 use hutong_protocol::model::time::Time;

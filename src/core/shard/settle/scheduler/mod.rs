@@ -10,15 +10,15 @@
 //! The six kinds of work don't know each other. If one needs a fact of another, the scheduler
 //! passes it on.
 //!
-//! - `review`: plans in time slices, for a group with too many partitions for one turn
+//! - `planning`: plans in time slices, for a group with too many partitions for one turn
 //! - `reports`: processes the results of jobs
 
+mod planning;
 mod reports;
-mod review;
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::dense::{Lane, Report};
+use crate::dense::{JobSlot, Report};
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -26,9 +26,9 @@ use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::settle::compaction::{Compactor, DueRound, Findings, tombstones};
 use crate::shard::settle::context::{Allowed, Context};
 use crate::shard::settle::erasing::{Eraser, outdated_files};
+use crate::shard::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::settle::journal_claims::oldest_needed;
-use crate::shard::settle::keeping::{Keeper, MustGo, PassNotes};
-use crate::shard::settle::lanes::{Lanes, Proposal};
+use crate::shard::settle::keeping::{Keeper, MustGo, SettleNotes};
 use crate::shard::settle::merging::{Merger, has_too_many_small_blocks};
 use crate::shard::settle::pauses::PAUSE;
 use crate::shard::settle::repair::Repairer;
@@ -59,39 +59,39 @@ pub(crate) struct Scheduler {
     /// The work of tiered storage. The shard hands the bucket's events to it directly, since they
     /// start no job.
     pub tiering: Tiering,
-    lanes: Lanes,
+    job_slots: JobSlots,
     /// The index in [`REWRITE_TURNS`] of the work that was asked last.
     rewrite_turn: usize,
     /// Files without live blocks. They are removed once no job reads them.
     dead_files: Vec<DenseId>,
     /// The reports of jobs that aren't processed yet, oldest first.
     reports: VecDeque<Report>,
-    review: Option<review::Review>,
+    planning: Option<planning::PlanningPass>,
     /// Whether another planning pass over the partitions is needed, after the one that may be under
     /// way.
-    wants_review: bool,
+    wants_planning: bool,
     failure_warnings: LogLimiter,
 }
 
 impl Scheduler {
     /// Whether no job is under way.
     pub fn is_quiet(&self) -> bool {
-        self.lanes.is_idle()
+        self.job_slots.is_idle()
     }
 
     /// Whether [`Scheduler::step`] has something to do.
-    pub fn has_steps(&self) -> bool {
-        self.wants_review || self.review.is_some() || !self.reports.is_empty()
+    pub fn has_time_slices(&self) -> bool {
+        self.wants_planning || self.planning.is_some() || !self.reports.is_empty()
     }
 
     /// Whether compaction could go further with a newer barrier proof.
-    pub fn needs_evidence(&self) -> bool {
-        self.compactor.needs_evidence
+    pub fn needs_proof(&self) -> bool {
+        self.compactor.needs_proof
     }
 
     /// Notes that the shard has a new barrier proof. Returns whether compaction has waited for it.
-    pub fn on_evidence(&mut self) -> bool {
-        std::mem::take(&mut self.compactor.needs_evidence)
+    pub fn on_proof(&mut self) -> bool {
+        std::mem::take(&mut self.compactor.needs_proof)
     }
 
     /// Removes the files that are no longer needed, and starts the jobs that are due.
@@ -103,36 +103,36 @@ impl Scheduler {
         if context.group.following.is_closed() || !self.reports.is_empty() {
             return;
         }
-        let may_settle = context.allowed >= Allowed::Settling && !context.group.is_filling();
+        let may_settle = context.allowed >= Allowed::Settling && !context.group.is_installing();
         let slots = context.slots();
-        self.wants_review = may_settle && slots.len() > context.config.step_items;
-        if !self.wants_review {
-            self.review = None;
-            context.group.log.partitions.reviewed_oldest = None;
+        self.wants_planning = may_settle && slots.len() > context.config.slice_items;
+        if !self.wants_planning {
+            self.planning = None;
+            context.group.log.partitions.planned_oldest = None;
             context.group.log.partitions.free_removed(slots.clone());
             forget_deleted_blocks(context);
         }
         self.remove_dead_files(context);
         self.plan_repair(context);
-        if context.group.is_filling() {
+        if context.group.is_installing() {
             self.make_room_for_snapshot(context);
-            return self.lanes.hurry(context, Lane::Settle);
+            return self.job_slots.hurry(context, JobSlot::Settle);
         }
-        if !may_settle || self.wants_review {
+        if !may_settle || self.wants_planning {
             return;
         }
         context.group.log.follow_erasures(context.catalog, context.outputs);
         let mut for_tiering = TieringNotes::default();
         self.tiering.check_partitions(context, slots.clone(), &mut for_tiering);
         self.plan_tiering(context, &for_tiering);
-        self.eraser.erase_journal(context, self.keeper.last_pass_until());
-        let for_pass = PassNotes {
+        self.eraser.erase_journal(context, self.keeper.last_job_until());
+        let for_settle_job = SettleNotes {
             oldest: oldest_needed(context, slots.clone()),
             limit: context.applied_on_disk(),
             tombstones_await_checkpoint: tombstones::await_checkpoint(context, slots.clone()),
             settlers: None,
         };
-        self.plan_pass(context, for_pass);
+        self.plan_settle_job(context, for_settle_job);
         let with_blocks = context.group.log.settled.manifest.partitions();
         let questions = with_blocks.filter_map(|(key, _)| tombstones::question(context, key));
         let questions = questions.collect();
@@ -147,10 +147,10 @@ impl Scheduler {
     fn accept(&mut self, context: &mut Context<'_>, proposal: Option<Proposal>) {
         match proposal {
             None => {}
-            Some(Proposal::Start(job)) => self.lanes.start(context, *job),
-            Some(Proposal::Hurry(lane)) => self.lanes.hurry(context, lane),
+            Some(Proposal::Start(job)) => self.job_slots.start(context, *job),
+            Some(Proposal::Hurry(job_slot)) => self.job_slots.hurry(context, job_slot),
             Some(Proposal::Fetch(wanted)) => {
-                let proposal = self.repairer.pull.visit(context, wanted, None);
+                let proposal = self.repairer.pull.begin_session(context, wanted, None);
                 self.accept(context, proposal);
             }
         }
@@ -159,12 +159,12 @@ impl Scheduler {
     /// Whether a rewrite could start. None does during a repair session with another member. The
     /// session needs the job slot to store its records, and a merge would hide the flaws that the
     /// session finds in old blocks.
-    fn is_rewrite_lane_free(&self) -> bool {
-        !self.lanes.is_running(Lane::Rewrite) && !self.repairer.pull.is_asking()
+    fn is_rewrite_slot_free(&self) -> bool {
+        !self.job_slots.is_running(JobSlot::Rewrite) && !self.repairer.pull.is_asking()
     }
 
     fn plan_repair(&mut self, context: &mut Context<'_>) {
-        let proposal = self.repairer.pull.propose(context, &self.lanes);
+        let proposal = self.repairer.pull.propose(context, &self.job_slots);
         self.accept(context, proposal);
         if std::mem::take(&mut self.repairer.pull.has_bypassed_entry) {
             // The next settle job may start at once after an unrepairable journal entry was
@@ -181,13 +181,13 @@ impl Scheduler {
         }
         // A shard that doesn't serve yet has no regular checks, so it sets its own timer.
         context.group.log.settled.plan_by(context.now.time + PAUSE);
-        if !self.is_rewrite_lane_free() || !context.is_disk_full() {
+        if !self.is_rewrite_slot_free() || !context.is_disk_full() {
             return;
         }
         let mut proposal = None;
-        if context.has_come(self.lanes.rewrites_not_before) {
+        if context.has_come(self.job_slots.rewrites_not_before) {
             let to_erase = self.eraser.files_to_rewrite(context, &all_outdated_files(context));
-            proposal = self.merger.propose_shrinking(context, &self.lanes, &to_erase);
+            proposal = self.merger.propose_shrinking(context, &self.job_slots, &to_erase);
         }
         let proposal = proposal.or_else(|| self.repairer.refetch(context));
         self.accept(context, proposal);
@@ -202,22 +202,22 @@ impl Scheduler {
         if !self.tiering.update(context, notes) {
             return;
         }
-        let may_fetch = self.is_rewrite_lane_free();
-        let proposal = self.tiering.propose_rescue(context, &self.lanes, may_fetch);
+        let may_fetch = self.is_rewrite_slot_free();
+        let proposal = self.tiering.propose_rescue(context, &self.job_slots, may_fetch);
         self.accept(context, proposal);
-        let proposal = self.tiering.propose_maintenance(context, &self.lanes);
+        let proposal = self.tiering.propose_maintenance(context, &self.job_slots);
         self.accept(context, proposal);
-        let proposal = self.tiering.propose_pack(context, &self.lanes, notes);
+        let proposal = self.tiering.propose_pack(context, &self.job_slots, notes);
         self.accept(context, proposal);
     }
 
-    fn plan_pass(&mut self, context: &mut Context<'_>, notes: PassNotes) {
+    fn plan_settle_job(&mut self, context: &mut Context<'_>, notes: SettleNotes) {
         let must_go = MustGo {
             damaged_until: self.repairer.pull.damaged_until,
             erased_until: self.eraser.erased_until,
         };
-        let proposal = self.keeper.propose(context, &self.lanes, must_go, notes);
-        if matches!(proposal, Some(Proposal::Start(_))) && self.keeper.was_last_pass_early() {
+        let proposal = self.keeper.propose(context, &self.job_slots, must_go, notes);
+        if matches!(proposal, Some(Proposal::Start(_))) && self.keeper.was_last_job_early() {
             self.eraser.on_early_blocks();
         }
         self.accept(context, proposal);
@@ -231,9 +231,9 @@ impl Scheduler {
         context: &mut Context<'_>,
         slots: impl IntoIterator<Item = usize>,
     ) -> Findings {
-        let findings = self.compactor.check(context, &self.lanes, slots);
-        if findings.needs_pass {
-            self.lanes.hurry(context, Lane::Settle);
+        let findings = self.compactor.check(context, &self.job_slots, slots);
+        if findings.needs_settle_job {
+            self.job_slots.hurry(context, JobSlot::Settle);
         }
         findings
     }
@@ -248,7 +248,7 @@ impl Scheduler {
     ) {
         let is_deadline_waiting =
             due.first().is_some_and(|round| round.is_late) || self.eraser.is_late(context);
-        if self.is_rewrite_lane_free() && context.has_come(self.lanes.rewrites_not_before) {
+        if self.is_rewrite_slot_free() && context.has_come(self.job_slots.rewrites_not_before) {
             let proposal = (0..REWRITE_TURNS.len())
                 .find_map(|_| self.take_rewrite_turn(context, due, outdated, is_deadline_waiting));
             self.accept(context, proposal);
@@ -257,7 +257,7 @@ impl Scheduler {
             self.merger.on_deadline(context.now.time);
         }
         if is_deadline_waiting || context.is_disk_full() || has_too_many_small_blocks(context) {
-            self.lanes.hurry(context, Lane::Rewrite);
+            self.job_slots.hurry(context, JobSlot::Rewrite);
         }
     }
 
@@ -272,10 +272,10 @@ impl Scheduler {
         self.rewrite_turn = (self.rewrite_turn + 1) % REWRITE_TURNS.len();
         match REWRITE_TURNS[self.rewrite_turn] {
             RewriteTurn::Scrub => self.repairer.scrub.propose(context),
-            RewriteTurn::Compaction => self.compactor.propose(context, &self.lanes, due),
+            RewriteTurn::Compaction => self.compactor.propose(context, &self.job_slots, due),
             RewriteTurn::Merge => {
                 let to_erase = self.eraser.files_to_rewrite(context, outdated);
-                self.merger.propose(context, &self.lanes, &to_erase, is_deadline_waiting)
+                self.merger.propose(context, &self.job_slots, &to_erase, is_deadline_waiting)
             }
             RewriteTurn::Erasure => self.eraser.propose(context),
         }
@@ -290,7 +290,7 @@ impl Scheduler {
             return;
         }
         self.repairer.pull.on_room(context.now.time);
-        let unread = self.dead_files.extract_if(.., |file| !self.lanes.is_reading(*file));
+        let unread = self.dead_files.extract_if(.., |file| !self.job_slots.is_reading(*file));
         context.outputs.extend(unread.map(|file| Output::RemoveDense { group: log.id, file }));
     }
 
@@ -355,7 +355,7 @@ impl Scheduler {
     /// disk early.
     pub fn on_short_disk(&mut self, context: &mut Context<'_>) {
         self.tiering.on_short_disk(context);
-        self.lanes.hurry(context, Lane::Pack);
+        self.job_slots.hurry(context, JobSlot::Pack);
     }
 }
 
@@ -375,7 +375,7 @@ fn end_backups_pin(context: &mut Context<'_>) {
 
 /// Removes the blocks of deleted records from the manifest.
 fn forget_deleted_blocks(context: &mut Context<'_>) {
-    if context.group.is_filling() {
+    if context.group.is_installing() {
         // The snapshot may be older than the deletion of a topic, so the catalog is asked.
         let start = |key| (!context.catalog.was_deleted(key)).then_some(Offset(i64::MIN));
         context.group.log.settled.manifest.trim(start);

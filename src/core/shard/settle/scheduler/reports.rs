@@ -6,7 +6,7 @@
 use std::mem::take;
 
 use crate::dense::jobs::{Done, Stop};
-use crate::dense::{Directory, Lane, Report};
+use crate::dense::{Directory, JobSlot, Report};
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::settle::context::Context;
 use crate::shard::settle::pauses::{PAUSE, WARNING_PAUSE};
@@ -17,14 +17,14 @@ use hutong_protocol::model::failure::IoFailure;
 impl Scheduler {
     /// Handles the report that a job is over, or that a round of compaction has finished a file.
     pub fn on_report(&mut self, context: &mut Context<'_>, report: Report) {
-        if matches!(report.lane, Lane::Answer | Lane::Pack) {
+        if matches!(report.job_slot, JobSlot::Answer | JobSlot::Pack) {
             return self.finish(context, report);
         }
         // Except for a compaction, a merge or a check, a job's outcome changes which records a
         // settle job must copy. So the facts gathered so far for planning the next jobs are
         // dropped.
         if !matches!(report.outcome, Ok(Done::Compacted { .. } | Done::Merged | Done::Checked(_))) {
-            self.review = None;
+            self.planning = None;
         }
         self.reports.push_back(report);
         self.take_in_report(context);
@@ -34,18 +34,18 @@ impl Scheduler {
     /// settle job.
     pub(super) fn take_in_report(&mut self, context: &mut Context<'_>) {
         let Some(mut report) = self.reports.pop_front() else { return };
-        let items = context.config.step_items;
+        let items = context.config.slice_items;
         if let Some(part) = report.files.iter_mut().find_map(|file| file.take_part(items)) {
             list_in_manifest(context, part);
-        } else if let Ok(Done::Settled(pass)) = &mut report.outcome
-            && pass.settlers.len() > items
+        } else if let Ok(Done::Settled(progress)) = &mut report.outcome
+            && progress.settlers.len() > items
         {
             for file in &mut report.files {
                 let (blocks, cleaned) = (take(&mut file.blocks), take(&mut file.cleaned));
                 list_in_manifest(context, Directory { blocks, cleaned, ..file.clone() });
             }
-            let part = pass.settlers.split_off(pass.settlers.len() - items);
-            self.keeper.release(context, &part, pass.reached);
+            let part = progress.settlers.split_off(progress.settlers.len() - items);
+            self.keeper.release(context, &part, progress.reached);
         } else {
             return self.finish(context, report);
         }
@@ -55,9 +55,9 @@ impl Scheduler {
     /// Adds the files that are left in a job's report to the manifest, and handles its outcome.
     fn finish(&mut self, context: &mut Context<'_>, report: Report) {
         if report.is_last() {
-            self.lanes.on_finished(report.lane);
+            self.job_slots.on_finished(report.job_slot);
         }
-        let Report { lane, files, outcome, .. } = report;
+        let Report { job_slot, files, outcome, .. } = report;
         let written_bytes: u64 = files.iter().map(|file| file.file_bytes).sum();
         let kept = files.iter().find(|file| file.class.is_kept());
         let kept_bytes = kept.map_or(0, |file| file.file_bytes);
@@ -65,22 +65,22 @@ impl Scheduler {
             list_in_manifest(context, file);
         }
         let settled = &mut context.group.log.settled;
-        match lane {
-            Lane::Settle => {
+        match job_slot {
+            JobSlot::Settle => {
                 settled.reading = None;
                 settled.is_keeping = false;
             }
-            Lane::Rewrite => self.merger.on_rewrite_report(),
-            Lane::Pack | Lane::Answer => {}
+            JobSlot::Rewrite => self.merger.on_rewrite_report(),
+            JobSlot::Pack | JobSlot::Answer => {}
         }
-        if lane != Lane::Answer {
+        if job_slot != JobSlot::Answer {
             settled.plan_now();
         }
         match outcome {
-            Ok(Done::Settled(pass)) => {
+            Ok(Done::Settled(progress)) => {
                 settled.metrics.settled_bytes += written_bytes;
                 settled.metrics.kept_bytes += kept_bytes;
-                if let Some(lost_entry) = self.keeper.on_pass(context, &pass) {
+                if let Some(lost_entry) = self.keeper.on_settle_job(context, &progress) {
                     self.repairer.pull.on_journal_repair(context, lost_entry, false);
                 }
             }
@@ -88,11 +88,11 @@ impl Scheduler {
             Ok(Done::Merged) => settled.metrics.merged_bytes += written_bytes,
             Ok(Done::Compacted { read_bytes, still_reads }) => {
                 settled.metrics.compacted_bytes += read_bytes;
-                self.lanes.on_piece(still_reads);
+                self.job_slots.on_output_file(still_reads);
             }
             Ok(Done::Stored) if written_bytes == 0 => {
                 self.repairer.on_stored(context, None);
-                self.repairer.pull.on_vain_visit(context);
+                self.repairer.pull.on_vain_session(context);
             }
             Ok(Done::Stored) => {
                 settled.metrics.pulled_bytes += written_bytes;
@@ -106,24 +106,24 @@ impl Scheduler {
                 self.accept(context, proposal);
             }
             Ok(Done::Packed(directory, bytes)) => self.tiering.on_packed(context, directory, bytes),
-            Err(stop) if lane == Lane::Pack => self.tiering.on_pack_failed(context, stop),
+            Err(stop) if job_slot == JobSlot::Pack => self.tiering.on_pack_failed(context, stop),
             Err(Stop::Rotten(key, block)) => on_rotten(context, key, &block),
-            Err(Stop::Io(failure)) => self.on_failure(context, lane, &failure),
+            Err(Stop::Io(failure)) => self.on_failure(context, job_slot, &failure),
         }
     }
 
     /// Handles a job that couldn't write its file, and delays the next one of its kind.
-    fn on_failure(&mut self, context: &mut Context<'_>, lane: Lane, failure: &IoFailure) {
+    fn on_failure(&mut self, context: &mut Context<'_>, job_slot: JobSlot, failure: &IoFailure) {
         let now = context.now.time;
-        if lane == Lane::Settle {
+        if job_slot == JobSlot::Settle {
             if *failure == IoFailure::NoSpace && self.keeper.on_no_room() {
                 return;
             }
             self.keeper.wait_until(now + PAUSE);
-        } else if lane == Lane::Rewrite && self.repairer.pull.is_storing() {
+        } else if job_slot == JobSlot::Rewrite && self.repairer.pull.is_storing() {
             self.repairer.on_stored(context, Some(failure));
         } else {
-            self.lanes.on_rewrite_failed(failure, now);
+            self.job_slots.on_rewrite_failed(failure, now);
             self.repairer.pull.on_other_failure(now);
         }
         if self.failure_warnings.allows(now, WARNING_PAUSE) {

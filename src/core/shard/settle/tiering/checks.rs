@@ -176,7 +176,7 @@ impl Checks {
                 self.failed.insert(number, now + MISSING_PAUSE);
                 // A follower that lags may not have heard that the pack was dropped.
                 let group = &context.group;
-                let keeps_up = group.is_current() && !group.fitness.has_trouble();
+                let keeps_up = group.is_current() && !group.disk_health.has_trouble();
                 return keeps_up || group.log.replica.is_leader();
             }
             Err(ObjectFailure::Away(_)) => _ = self.failed.insert(number, now + PAUSE),

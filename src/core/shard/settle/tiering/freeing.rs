@@ -15,8 +15,8 @@ use crate::partition::index::Retention;
 use crate::queues::QueueId;
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::log::Log;
-use crate::shard::log::evidence::Evidence;
 use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::read_barrier::BarrierProof;
 use crate::shard::settle::ages::prune;
 use crate::shard::settle::context::{Allowed, Context};
 use crate::shard::settle::tiering::checks::{Checks, Passed};
@@ -114,7 +114,7 @@ impl Freeing {
         if context.allowed < Allowed::Compaction || (is_outage && !must_free) {
             return;
         }
-        let Some(evidence) = context.evidence else { return };
+        let Some(proof) = context.proof else { return };
         let now = context.now.time;
         let is_enough =
             |check: Passed| is_outage || (check.was_thorough && now.since(check.at) <= CHECK_LIFE);
@@ -136,7 +136,7 @@ impl Freeing {
             }
             let log = &context.group.log;
             let partition = log.partitions.get(slot).expect("its key was just read");
-            let due = self.due_blocks(context, evidence, partition, packed_end);
+            let due = self.due_blocks(context, proof, partition, packed_end);
             let freed = due.iter().map(|block| block.first..block.next).filter(|offsets| {
                 let live = offsets.start.max(partition.log_start())..offsets.end;
                 checks.vouch_for(&log.settled.packed, &log.stores.packs, key, live, is_enough)
@@ -152,7 +152,7 @@ impl Freeing {
     fn due_blocks<'a>(
         &mut self,
         context: &'a Context<'_>,
-        evidence: Evidence<'_>,
+        proof: BarrierProof<'_>,
         partition: &Partition,
         packed_end: End,
     ) -> &'a [Block] {
@@ -169,7 +169,7 @@ impl Freeing {
         };
         let is_copy = context.catalog.move_to(key).is_some();
         let (is_short, is_full) = (self.is_disk_short(context), context.is_disk_full());
-        let timestamp = evidence.ago(topic.tiering.local_ms);
+        let timestamp = proof.ago(topic.tiering.local_ms);
         let local_retention = Retention { timestamp, bytes: topic.tiering.local_bytes };
         let earlier_end = self.earlier_ends.entry(key).or_insert(packed_end);
         if earlier_end.next < oldest.next {
@@ -177,7 +177,7 @@ impl Freeing {
         }
         // The barrier proof's end offset doesn't limit the copy of a moving partition. A copy grows
         // far between two proofs, and its records were written earlier, at the source.
-        let confirmed_end = if is_copy { until } else { evidence.end(log, partition) };
+        let confirmed_end = if is_copy { until } else { proof.end(log, partition) };
         let may_expire_until = confirmed_end.min(first_unfinished(log, key));
         let mut bytes_behind =
             manifest.bytes(key) + partition.journal_bytes_from(manifest.end(key));

@@ -37,13 +37,13 @@ pub(super) struct Loading {
 impl Loading {
     /// Reads the next indexes. The whole list is filled if it `is_needed` now or was a while ago.
     pub fn go_on(&mut self, context: &mut Context<'_>, is_needed: bool, local_lacks_block: bool) {
-        let (now, is_filling) = (context.now.time, context.group.is_filling());
+        let (now, is_installing) = (context.now.time, context.group.is_installing());
         let log = &mut context.group.log;
         let packed = &mut log.settled.packed;
         if is_needed {
             packed.list_until = now + KEPT_FOR;
         }
-        if now >= packed.list_until || is_filling {
+        if now >= packed.list_until || is_installing {
             packed.list = None;
         } else {
             packed.list.get_or_insert_with(|| PackList::new(&log.stores.packs));
@@ -54,7 +54,7 @@ impl Loading {
         let pausing = self.failed.keys().filter(|index| !packed.lost.contains_key(index)).count();
         let room = READS_MAX.saturating_sub(self.asked.len() + pausing);
         let is_due = |index: &&u32| !self.asked.contains(index) && !self.failed.contains_key(index);
-        let local_needs_index = local_lacks_block && !is_filling && self.asked.is_empty();
+        let local_needs_index = local_lacks_block && !is_installing && self.asked.is_empty();
         let local = packed.local.as_ref().filter(|_| local_needs_index);
         let for_local = local.and_then(|list| list.lacking.iter().rfind(is_due));
         let for_whole = packed.list.iter().flat_map(|list| &list.lacking).filter(is_due);

@@ -14,7 +14,7 @@ use crate::packs::{PackList, Record};
 use crate::shard::boundary::bucket::BucketRequest;
 use crate::shard::log::packed::LOST_FOR;
 use crate::shard::settle::context::Context;
-use crate::shard::settle::lanes::Proposal;
+use crate::shard::settle::job_slots::Proposal;
 use crate::shard::settle::pauses::PAUSE;
 use crate::shard::settle::tiering::uploads::{PackBlocks, PackOf, Uploads, append};
 use hutong_protocol::model::ids::PartitionKey;
@@ -92,7 +92,7 @@ impl Maintenance {
             return;
         }
         self.next_check = context.now.time + context.config.retention_interval / 2;
-        let items_max = 4 * context.config.step_items;
+        let items_max = 4 * context.config.slice_items;
         let partitions = dead_partitions(context, uploads, emptied, items_max);
         let objects = self.dead_objects(context, items_max);
         // Rewrites of packs are only planned once no partition is left to forget. A deleted topic's

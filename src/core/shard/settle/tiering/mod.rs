@@ -36,7 +36,7 @@ use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::packed::{LOST_FOR, Loss, Lost};
 use crate::shard::settle::context::{Allowed, Context};
-use crate::shard::settle::lanes::{Lanes, Proposal};
+use crate::shard::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::settle::pauses::WARNING_PAUSE;
 use crate::shard::settle::repair::damage::on_rotten;
 use hutong_protocol::model::position::Term;
@@ -157,10 +157,10 @@ impl Tiering {
     pub(super) fn propose_rescue(
         &mut self,
         context: &mut Context<'_>,
-        lanes: &Lanes,
+        job_slots: &JobSlots,
         may_fetch: bool,
     ) -> Option<Proposal> {
-        if self.uploads.has_maintenance() || !self.uploads.may_begin(context, lanes) {
+        if self.uploads.has_maintenance() || !self.uploads.may_begin(context, job_slots) {
             return None;
         }
         match self.rescue.next_step(context, may_fetch)? {
@@ -178,11 +178,11 @@ impl Tiering {
     pub(super) fn propose_maintenance(
         &mut self,
         context: &mut Context<'_>,
-        lanes: &Lanes,
+        job_slots: &JobSlots,
     ) -> Option<Proposal> {
         if !has_room_for_maintenance(context)
             || self.uploads.has_maintenance()
-            || !self.uploads.may_begin(context, lanes)
+            || !self.uploads.may_begin(context, job_slots)
         {
             return None;
         }
@@ -194,10 +194,10 @@ impl Tiering {
     pub(super) fn propose_pack(
         &mut self,
         context: &mut Context<'_>,
-        lanes: &Lanes,
+        job_slots: &JobSlots,
         notes: &TieringNotes,
     ) -> Option<Proposal> {
-        if !self.uploads.may_begin(context, lanes) {
+        if !self.uploads.may_begin(context, job_slots) {
             return None;
         }
         let is_disk_short = self.freeing.is_disk_short(context);

@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-use crate::dense::Lane;
+use crate::dense::JobSlot;
 use crate::packs::{PackList, Record};
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::settled_wire::Wanted;
 use crate::shard::settle::context::Context;
-use crate::shard::settle::lanes::Proposal;
+use crate::shard::settle::job_slots::Proposal;
 use crate::shard::settle::pauses::PAUSE;
 use crate::shard::settle::tiering::uploads::{PackBlocks, append};
 use hutong_protocol::model::time::Time;
@@ -73,18 +73,18 @@ impl Rescue {
             are_in_journal |= context.group.log.urge_settling(*key, offsets.end);
         }
         if !may_fetch {
-            return Some(Proposal::Hurry(Lane::Rewrite));
+            return Some(Proposal::Hurry(JobSlot::Rewrite));
         }
         // A member may have to settle the records first, so each one is asked twice.
-        let visits = 2 * context.other_members().len();
+        let sessions = 2 * context.other_members().len();
         self.vain_searches += usize::from(!are_in_journal);
-        if self.vain_searches > visits {
+        if self.vain_searches > sessions {
             self.not_before = context.now.time + VAIN_PAUSE;
         }
-        if self.vain_searches == visits + 1 {
+        if self.vain_searches == sessions + 1 {
             log_lost_records(context, &lost);
         }
-        (visits > 0).then_some(Proposal::Fetch(lost))
+        (sessions > 0).then_some(Proposal::Fetch(lost))
     }
 }
 

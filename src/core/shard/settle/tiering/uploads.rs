@@ -11,7 +11,7 @@ use bytes::Bytes;
 use siphasher::sip::SipHasher;
 
 use crate::dense::jobs::{Task, pack};
-use crate::dense::{Block, Directory, Lane};
+use crate::dense::{Block, Directory, JobSlot};
 use crate::packs::record::{NO_PACK, encode_index};
 use crate::packs::{Index, Name, Pack, Record};
 use crate::replicated::Batch;
@@ -19,7 +19,7 @@ use crate::shard::boundary::bucket::BucketRequest;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::states::{Decided, StateKind};
 use crate::shard::settle::context::Context;
-use crate::shard::settle::lanes::{Lanes, NewJob, Proposal};
+use crate::shard::settle::job_slots::{JobSlots, NewJob, Proposal};
 use crate::shard::settle::pauses::Backoff;
 use crate::shard::settle::rewrites;
 use hutong_protocol::limits::PACKS_IN_FLIGHT_MAX;
@@ -95,10 +95,10 @@ impl Uploads {
     }
 
     /// Whether another upload may begin.
-    pub fn may_begin(&self, context: &Context<'_>, lanes: &Lanes) -> bool {
+    pub fn may_begin(&self, context: &Context<'_>, job_slots: &JobSlots) -> bool {
         self.uploads.len() < PACKS_IN_FLIGHT_MAX
             && context.bucket_owner().is_some()
-            && !lanes.is_running(Lane::Pack)
+            && !job_slots.is_running(JobSlot::Pack)
     }
 
     /// Abandons all uploads to the bucket, because this node's term as leader is over.

@@ -51,7 +51,7 @@ impl Checker<'_> {
         for group in process.shards[usize::from(shard)].shard.groups().iter() {
             let (id, index) = (group.log.id, group.log.applied().index.0);
             let checked = &mut self.checks.transactions.replicas.checked;
-            if group.is_filling() || checked.insert((node, id), index) == Some(index) {
+            if group.is_installing() || checked.insert((node, id), index) == Some(index) {
                 continue;
             }
             let wrong =

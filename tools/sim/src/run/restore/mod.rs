@@ -57,11 +57,11 @@ impl Backup {
         let Some(&id) = self.left.last().filter(|_| self.next_at <= world.now) else { return };
         let host = &world.hosts[self.node];
         let is_committed = host.held(id).is_some_and(|group| {
-            !group.is_filling()
+            !group.is_installing()
                 && group.log.last_entry().index == group.log.applied().index
                 && group.log.journal.is_at_rest()
         });
-        if is_committed && !host.is_damaged() && !host.disk.is_given_up(id) {
+        if is_committed && !host.is_damaged() && !host.disk.is_discarded(id) {
             self.disk.put_folder(id, host.disk.folder(id));
             self.left.pop();
             self.next_at = world.now + self.random.around(self.pause);

@@ -36,7 +36,7 @@ const FULL_AFTERMATH_ELSEWHERE: u64 = 9 * SECOND;
 const REPORT_AFTERMATH: u64 = 5 * SECOND;
 
 /// How long a fetch may wait for a lead check, with an allowance for a slow clock.
-const LEAD_CHECK_WAIT: u64 = 1100 * MS;
+const READ_INDEX_CHECK_WAIT: u64 = 1100 * MS;
 
 impl World {
     /// The node has sent a complete response. Returns the request that it belongs to.
@@ -73,7 +73,7 @@ impl World {
             || reads && (shard.reads > 0 || shard.last_read_at >= arrived)
             || reads && (!host.rotten.is_empty() || host.repaired_at >= arrived)
             || self.may_await_bucket(asked)
-            || asked.at_arrival.is_beyond_end && self.now <= arrived + LEAD_CHECK_WAIT
+            || asked.at_arrival.is_beyond_end && self.now <= arrived + READ_INDEX_CHECK_WAIT
     }
 
     /// Checks that a connection's oldest request doesn't wait for too long.

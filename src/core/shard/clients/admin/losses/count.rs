@@ -8,7 +8,7 @@ use kafka_protocol::messages::IncrementalAlterConfigsResponse;
 
 use super::{Finding, Purpose, Questions, Subject};
 use crate::metadata::{Catalog, Command, Compaction, Topic};
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::admin::{Admin, Response};
 use hutong_protocol::kafka::admin_fields::{Cause, Certainty, Loss};
 
@@ -16,7 +16,7 @@ use hutong_protocol::kafka::admin_fields::{Cause, Certainty, Loss};
 /// that it would delete.
 #[derive(Debug)]
 pub(in crate::shard::clients::admin) struct Count {
-    ticket: Ticket,
+    request_context: RequestContext,
     response: IncrementalAlterConfigsResponse,
     commands: Vec<Option<Command>>,
     /// The topics that may lose records. `Finding::part` is an index into this list.
@@ -28,7 +28,7 @@ impl Admin<'_> {
     /// response.
     pub(in crate::shard::clients::admin) fn count_losses(
         &mut self,
-        ticket: Ticket,
+        request_context: RequestContext,
         response: IncrementalAlterConfigsResponse,
         commands: Vec<Option<Command>>,
     ) {
@@ -57,12 +57,15 @@ impl Admin<'_> {
                 certainty: if is_exact { Certainty::Exact } else { Certainty::AtMost },
             });
         }
-        self.connections.hold(ticket.id);
-        self.inquire(questions, Purpose::Count(Count { ticket, response, commands, losses }));
+        self.connections.hold(request_context.id);
+        self.inquire(
+            questions,
+            Purpose::Count(Count { request_context, response, commands, losses }),
+        );
     }
 
     pub(super) fn tell_count(&mut self, count: Count, findings: Vec<Finding>) {
-        let Count { ticket, mut response, commands, mut losses } = count;
+        let Count { request_context, mut response, commands, mut losses } = count;
         for Finding { part, figure, .. } in findings {
             let loss = &mut losses[part];
             loss.records += figure.map_or(0, |figure| figure.value as u64);
@@ -75,7 +78,7 @@ impl Admin<'_> {
         losses.retain(|loss| loss.records > 0 || loss.certainty == Certainty::Unknown);
         Loss::tag_all(&losses, &mut response);
         let response = Response::IncrementalAlterConfigs(response);
-        self.run(ticket, self.config_deadline(), response, commands, true);
+        self.run(request_context, self.config_deadline(), response, commands, true);
     }
 }
 

@@ -22,7 +22,7 @@ impl Admin<'_> {
         partition: &Partition,
         [before, after]: [RetentionRules; 2],
     ) -> Option<Figure> {
-        let (catalog, clock) = (&self.control.catalog, &self.gate.clock);
+        let (catalog, clock) = (&self.control.catalog, &self.read_barrier.clock);
         let stored = Stored::of(log, partition, catalog)?;
         let then = self.next_retention();
         let start_under = |rules: RetentionRules| {
@@ -46,7 +46,7 @@ impl Admin<'_> {
     pub(super) fn purges(&self, catalog: &Catalog, topic: &Topic) -> bool {
         let Some(trashed) = catalog.trash().get(&topic.id) else { return false };
         !catalog.broker_config().holds_retention
-            && self.gate.clock.has_expired(self.next_retention(), trashed)
+            && self.read_barrier.clock.has_expired(self.next_retention(), trashed)
     }
 
     /// The time by which retention will have been checked again.
