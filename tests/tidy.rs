@@ -593,6 +593,7 @@ fn markdown() -> Vec<String> {
         ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"].map(String::from).to_vec();
     found.extend(files("docs", ".md"));
     found.extend(files("kernel-notes", ".md"));
+    found.extend(files("benches/results", ".md"));
     found
 }
 

@@ -2,7 +2,8 @@
 //!
 //! `cargo run --release -p hutong-compare` gets Kafka with Maven and NATS with Go, and starts them
 //! and Hutong in turn. It saves its results in `benches/results/`, and writes from them the tables
-//! and the plots of `docs/performance.md`, and the figures of the README. That page has the method.
+//! of the page in that folder, the headlines and plots of `docs/performance.md`, and the figures of
+//! the README. `docs/performance.md` has the method.
 //!
 //! Read `load` first, then `run` and `measure`. `behind`, `newest` and `disk_alone` measure what
 //! has no even rounds. `claims` says what the results allow, and `page` and `plot` show them. A
@@ -50,7 +51,7 @@ use results::Results;
 const EXIT_INTERRUPTED: u8 = 130;
 
 /// The other pages of the project that have figures.
-const OTHER_PAGES: [&str; 2] = ["README.md", "docs/dev/benches.md"];
+const OTHER_PAGES: [&str; 2] = ["README.md", "benches/results/README.md"];
 
 /// Runs `hutong-compare` with the arguments of this process.
 pub fn main() -> ExitCode {

@@ -1,9 +1,10 @@
 //! The parts of a page that come from the results. People write the rest.
 //!
 //! A part stands between a line `<!-- compare: NAME -->` and a line `<!-- end -->`. The parts
-//! `behind` and `levels` have tables of their own kind.
+//! `behind`, `headlines` and `levels` have tables of their own kind.
 
 mod behind;
+mod headlines;
 mod levels;
 
 use std::collections::BTreeSet;
@@ -12,7 +13,7 @@ use anyhow::{Context, bail};
 use hutong_hlog::units::{count, duration};
 
 use crate::claims::{self, AIMS, Bound, Reached};
-use crate::load::{self, Client, Table};
+use crate::load::Table;
 use crate::results::{Figure, Results, Row};
 use crate::system::System;
 
@@ -59,7 +60,8 @@ pub fn fill(page: &str, results: &Results) -> anyhow::Result<String> {
             "latency" => table(results, Table::Latency),
             "requests" => table(results, Table::Requests),
             "transactions" => table(results, Table::Transactions),
-            "headlines" => headlines(results),
+            "headlines" => headlines::all(results),
+            "first-headlines" => headlines::first(results),
             _ => bail!("there is no part {name}"),
         };
         text += &format!("{BEGIN}{name} -->\n\n{part}\n{END}{rest}");
@@ -194,65 +196,6 @@ fn remarks(rows: &[&Row]) -> String {
     };
     let list: String = all.into_iter().map(item).collect();
     if list.is_empty() { list } else { format!("\n{list}") }
-}
-
-/// A line of the README's table.
-struct Headline<'a> {
-    title: String,
-    load: &'a str,
-    figure: Figure,
-    /// The Hutong that it shows.
-    ours: System,
-}
-
-/// The figures of the README. A line is left out unless [`claims::may_headline`] allows its load.
-fn headlines(results: &Results) -> String {
-    let chosen = [
-        ("MB/s on a cloud volume of 125 MB/s", "full", Figure::Megabytes),
-        ("CPU seconds a GB, at 70 MB/s on that volume", "steady", Figure::Cpu),
-        ("p99 from producer to consumer, at 30 MB/s on that volume", "rented", Figure::ConsumerP99),
-        ("write amplification of that load", "rented", Figure::Written),
-        ("write amplification at 10 MB/s, spread over 48 journals", "journals", Figure::Written),
-        (
-            "time to catch up after a consumer's pause of 40 s, at 70 MB/s",
-            "pause-40s",
-            Figure::Back,
-        ),
-        ("requests/s of one small record each, after 40 s at full speed", "lasting", Figure::Rate),
-    ];
-    let ours = System::Hutong;
-    let chosen =
-        chosen.map(|(title, load, figure)| Headline { title: title.into(), load, figure, ours });
-    let in_memory = results.row("sparse", System::HutongMemory).filter(|row| !row.missed_rate);
-    let in_memory = in_memory.map(|row| Headline {
-        title: "p50 of 2,000 requests/s, if Hutong also answers from memory (`acks=2`)".into(),
-        load: &row.load,
-        figure: Figure::P50,
-        ours: row.system,
-    });
-    let worst = claims::worst(results).map(|(row, figure, _)| Headline {
-        title: format!("Kafka's largest lead: the {} with {}", name(figure), row.title),
-        load: &row.load,
-        figure,
-        ours,
-    });
-    let mut text = head(&["", "client", "Hutong, on disk", "Kafka, in memory"]);
-    for Headline { title, load, figure, ours } in chosen.into_iter().chain(in_memory).chain(worst) {
-        if !claims::may_headline(results, load) {
-            continue;
-        }
-        let cell = |system| {
-            let text = results.row(load, system).and_then(|row| plain(row, figure));
-            text.unwrap_or_else(|| "not measured".into())
-        };
-        let client = match load::named(load).map(|known| known.client) {
-            Some(Client::Java) => "Java",
-            Some(Client::Librdkafka) => "librdkafka",
-            _ => "`hutong-load`",
-        };
-        text += &line(&[title, client.into(), cell(ours), cell(System::Kafka)]);
-    }
-    text
 }
 
 /// A figure with its lowest and highest round.

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 const RESULTS: &str = "benches/results/compare.json";
 const PAGE: &str = "docs/performance.md";
+const ALL_FIGURES: &str = "benches/results/README.md";
 
 /// A folder with a project's files. It is removed when this is dropped.
 struct Folder(PathBuf);
@@ -58,11 +59,11 @@ fn row(system: &str, p99_ms: [f64; 2]) -> Value {
 #[test]
 fn the_manual_has_the_figures_of_the_saved_results() {
     let folder = Folder::new("manual");
-    for file in [RESULTS, PAGE, "README.md", "docs/dev/benches.md"] {
+    for file in [RESULTS, PAGE, "README.md", ALL_FIGURES] {
         folder.write(file, &published(file));
     }
     assert!(folder.render(&[]).status.success());
-    for file in [PAGE, "README.md", "docs/dev/benches.md"] {
+    for file in [PAGE, "README.md", ALL_FIGURES] {
         assert!(folder.read(file) == published(file), "{file} needs hutong-compare --render");
     }
     for plot in fs::read_dir(folder.0.join("docs/images")).unwrap() {
