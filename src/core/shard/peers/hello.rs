@@ -212,7 +212,7 @@ pub fn hello_answer(payload: &[u8]) -> Result<Result<Hello, Refusal>, NotUnderst
 pub(super) mod tests {
     use super::*;
     use crate::shard::boundary::endpoints::Endpoint;
-    use crate::shard::peers::refusal::unauthenticated;
+    use crate::shard::peers::refusal::incompatible;
     use crate::shard::peers::wire::Request;
 
     /// The bytes that `put` appends.
@@ -296,10 +296,7 @@ pub(super) mod tests {
         assert_eq!(said(&previous), bytes);
         assert_eq!(Request::decode(&bytes), Ok(Request::Hello(previous.clone())));
         assert_eq!(
-            unauthenticated(
-                &Hello { node: NodeId(1), cluster_id: "c".into(), ..hello() },
-                &previous
-            ),
+            incompatible(&Hello { node: NodeId(1), cluster_id: "c".into(), ..hello() }, &previous),
             None
         );
     }
@@ -311,7 +308,7 @@ pub(super) mod tests {
                     them all and upgrade them together";
         for (version, rest) in [(7, &[][..]), (10, &[7; 30])] {
             let old = Hello::decode(&[&[version, 0], START, rest].concat()).unwrap();
-            assert_eq!(unauthenticated(&own, &old).as_deref(), Some(cure));
+            assert_eq!(incompatible(&own, &old).as_deref(), Some(cure));
         }
         // The refusals of releases 0.1.0 and 0.4.0.
         for bytes in [&b"\x01\x02\0no\0"[..], b"\x01\x02\0no\0\x0a\0"] {

@@ -68,7 +68,7 @@ pub fn refusal_of_admin_client(own: &Hello, hello: &Hello) -> Option<String> {
 
 /// Why two nodes can't work together at all: they share no protocol version, belong to different
 /// clusters, or have the same id. Both sides produce the same text.
-pub(super) fn unauthenticated(own: &Hello, hello: &Hello) -> Option<String> {
+pub(super) fn incompatible(own: &Hello, hello: &Hello) -> Option<String> {
     if let Some(why) = too_old(&format!("node {}", hello.node), hello.version) {
         return Some(why);
     }
@@ -169,7 +169,7 @@ impl Peers {
     /// Why this node refuses another one, if it does.
     pub(super) fn refusal(&self, hello: &Hello, now: Time) -> Option<Refusal> {
         let (node, own) = (hello.node, self.hello.node);
-        if let Some(why) = unauthenticated(&self.hello, hello) {
+        if let Some(why) = incompatible(&self.hello, hello) {
             return Some(why.into());
         }
         if self.is_founded_again_by(hello) {
