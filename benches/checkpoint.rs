@@ -11,7 +11,7 @@ use hutong_core::partition::index::RunPlace;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position, Term};
 
-/// Runs of 4 KiB: every fourth gets a landmark.
+/// Runs of 4 KiB: every fourth gets an index entry.
 const RUN_BYTES: u32 = 4096;
 
 fn main() {

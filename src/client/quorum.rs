@@ -82,7 +82,7 @@ impl Led {
 }
 
 impl Replica {
-    /// Whether the replica is still being filled: it is a learner, or needs a snapshot.
+    /// Whether the replica is still being copied: it is a learner, or needs a snapshot.
     pub fn is_installing(&self) -> bool {
         !self.votes || self.snapshot.is_some()
     }

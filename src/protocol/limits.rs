@@ -410,15 +410,15 @@ pub const SHARE_ASSIGNED_MAX: usize = 1_000;
 /// Beyond that, new records aren't delivered.
 pub const QUEUE_UNFINISHED_MAX: u64 = 100_000;
 
-/// How many stretches of delayed records a queue may have for one priority. Beyond that, new
+/// How many delayed ranges a queue may have for one priority. Beyond that, new
 /// records aren't read.
 pub const QUEUE_DELAYED_RANGES_MAX: usize = 70_000;
 
-/// How many bytes of a partition one stretch of delayed records covers, while there are few.
+/// How many bytes of a partition one delayed range covers, while there are few.
 pub const QUEUE_DELAYED_RANGE_BYTES: usize = 256 << 10;
 
 /// How many ranges of unfinished records all queues of a Raft group may have, and how many
-/// stretches. Beyond that, a queue that has any of them takes no new records.
+/// delayed ranges. Beyond that, a queue that has any of them takes no new records.
 pub const QUEUE_PLACES_MAX: usize = 250_000;
 
 /// The limits on the size of queues. The simulator sets smaller ones, so that its queues reach
@@ -693,19 +693,19 @@ pub const PIN_MS_MAX: u32 = 120_000;
 /// For how many backups at a time a shard keeps files from being deleted.
 pub const PINS_MAX: usize = 64;
 
-// The growth of a young journal, which doesn't get the disk space for whole segments at once.
+// The growth of a small journal, which doesn't get the disk space for whole segments at once.
 
-/// A young journal keeps this much space ahead of its end, besides as much as it has written. That
+/// A small journal keeps this much space ahead of its end, besides as much as it has written. That
 /// is the reserve for a full disk, and an entry of the usual size.
 pub const SMALL_JOURNAL_AHEAD_BYTES: u64 = 9 << 20;
 
 /// A new data directory needs this much disk space for each journal.
 pub const JOURNAL_DISK_BYTES_MIN: u64 = 64 << 20;
 
-/// A young journal grows by multiples of this.
+/// A small journal grows by multiples of this.
 pub const SMALL_JOURNAL_STEP_BYTES: u64 = 5 << 20;
 
-/// The most that a young journal grows at once. Entries may have to wait until that much is filled
+/// The most that a small journal grows at once. Entries may have to wait until that much is filled
 /// with zeros.
 pub const SMALL_JOURNAL_STEP_BYTES_MAX: u64 = 4 * SMALL_JOURNAL_STEP_BYTES;
 

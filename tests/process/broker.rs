@@ -241,7 +241,7 @@ impl Broker {
             command = other;
         }
         command.env("HUTONG_TEST_TIMINGS", self.timings);
-        // Brokers of different tests would compete for the page's default port.
+        // Brokers of different tests would compete for the web UI's default port.
         let decides_page =
             |it: &String| matches!(it.split('=').next(), Some("--page" | "--no-page"));
         if !self.flags.iter().any(decides_page) {

@@ -81,7 +81,7 @@ fn balance_across_a_failed_link() {
     changed(&all, &["balance"]);
     network.cut(0, 2);
     network.cut(2, 0);
-    // A lead may still change hands while the news of the failed link spreads.
+    // A lead may still change hands while the gossip about the failed link spreads.
     let mut since = Instant::now();
     wait_until("node 2 keeps all leads", LONG_PATIENCE, || {
         if told_leaders(middle, "t") != [2000].into() {

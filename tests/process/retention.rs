@@ -45,7 +45,7 @@ fn retention_by_size_moves_the_log_start_and_frees_segments() {
     assert_eq!(client.fetch("short", 0, start - 1).0, OFFSET_OUT_OF_RANGE);
     assert_eq!(client.fetch("short", 0, start).0, 0);
     // These stay on disk: some 256 MiB that the last checkpoint doesn't cover, segments made ahead,
-    // and spare ones.
+    // and recycled ones.
     let bytes_max = (256 + 40 + 7 * 32) * MEGABYTE;
     wait_until("segments are freed", RETENTION_TIMEOUT, || bytes(&broker) < bytes_max);
     let on_disk = bytes(&broker) / MEGABYTE;

@@ -1,5 +1,5 @@
 //! Tests transactions with the real process and librdkafka. `tools` tests what our own commands,
-//! the metrics and the page make of them.
+//! the metrics and the web UI make of them.
 
 mod tools;
 

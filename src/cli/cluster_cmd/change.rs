@@ -282,7 +282,7 @@ impl Cluster<'_> {
         query::query_state(self.bootstrap, self.timeout, self.login)
     }
 
-    /// Connects and logs in to a node over the nodes' own protocol, as a *visitor*: a client that
+    /// Connects and logs in to a node over the nodes' own protocol, as an admin client, which
     /// is no node.
     pub(super) fn open(&self, at: &Endpoint) -> anyhow::Result<NodeConnection> {
         NodeConnection::open_by(&self.login.dialer(), &at.host, at.port, "", self.timeout)

@@ -118,7 +118,7 @@ impl Found {
         self.groups.iter().filter_map(|group| Some((group.group, group.led.as_ref()?)))
     }
 
-    /// A few words for the progress line on how many replicas are still being filled, and how far
+    /// A few words for the progress line on how many replicas are still being copied, and how far
     /// their snapshots are.
     pub fn catching_up(&self) -> String {
         let installing =

@@ -19,7 +19,7 @@ use hutong_protocol::security::acl::{Acl, Permission, ResourceKind};
 
 /// The number of ACLs that one request adds or removes.
 const ACLS_PER_REQUEST: usize = 100;
-/// The kind of the receipts for ACLs.
+/// The kind of the fingerprints for ACLs.
 const ACLS: &str = "ACLs";
 
 /// The result of copying ACLs, quotas or groups to the target.
@@ -48,16 +48,17 @@ pub struct Acls {
     /// mirror's topics.
     pub too_wide: Vec<Acl>,
     fingerprints: Fingerprints,
-    /// The receipts that the target should have. Those for the `missing` ACLs aren't among them.
+    /// The fingerprints that the target should have. Those for the `missing` ACLs aren't among
+    /// them.
     due: BTreeSet<u64>,
-    /// The receipts among `due` that say who has made an ACL.
+    /// The fingerprints among `due` that say who has made an ACL.
     origins: BTreeSet<u64>,
 }
 
-/// The receipts that the target may have for one ACL.
+/// The fingerprints that the target may have for one ACL.
 #[derive(Clone, Copy)]
 struct Marks {
-    /// Both clusters have had the ACL. Release 0.5.0 only stored this receipt.
+    /// Both clusters have had the ACL. Release 0.5.0 only stored this fingerprint.
     copied: u64,
     /// A mirror has added it. This is stored first, so that neither a kill nor a second mirror
     /// makes the ACL look like the operator's.
@@ -81,14 +82,14 @@ impl Marks {
 }
 
 /// What both clusters have, in the order in which it is read. Another mirror may be at work
-/// meanwhile. In this order, an ACL that it adds is never seen without its receipt, and a receipt
-/// is never newer than the listing of the source.
+/// meanwhile. In this order, an ACL that it adds is never seen without its fingerprint, and a
+/// fingerprint is never newer than the listing of the source.
 struct Listings {
-    /// The receipts for this source from before the listing of the target.
+    /// The fingerprints for this source from before the listing of the target.
     earlier: BTreeSet<u64>,
     target: Result<BTreeSet<Acl>>,
     fingerprints: Fingerprints,
-    /// The receipts for all other sources.
+    /// The fingerprints for all other sources.
     others: BTreeSet<u64>,
     source: BTreeSet<Acl>,
 }
@@ -221,7 +222,7 @@ impl Acls {
         offered
     }
 
-    /// Leaves the receipts of an ACL as they are.
+    /// Leaves the fingerprints of an ACL as they are.
     fn keep(&mut self, marks: Marks) {
         self.due.extend(marks.all().iter().filter(|mark| self.fingerprints.all.contains(*mark)));
     }
@@ -289,7 +290,7 @@ fn with(permission: Permission, all: &[Acl]) -> Vec<Acl> {
     all.iter().filter(|acl| acl.permission == permission).cloned().collect()
 }
 
-/// Adds ACLs to the target, and their receipts to `due`. Returns a message for each refusal.
+/// Adds ACLs to the target, and their fingerprints to `due`. Returns a message for each refusal.
 fn add(target: &mut Cluster, all: &[Acl], due: &mut BTreeSet<u64>) -> Result<Vec<String>> {
     let mut refusals = Vec::new();
     for some in all.chunks(ACLS_PER_REQUEST) {
@@ -305,7 +306,8 @@ fn add(target: &mut Cluster, all: &[Acl], due: &mut BTreeSet<u64>) -> Result<Vec
     Ok(refusals)
 }
 
-/// Removes ACLs from the target, and their receipts from `due`. Returns a message for each refusal.
+/// Removes ACLs from the target, and their fingerprints from `due`. Returns a message for each
+/// refusal.
 fn remove(target: &mut Cluster, all: &[Acl], due: &mut BTreeSet<u64>) -> Result<Vec<String>> {
     let mut refusals = Vec::new();
     for some in all.chunks(ACLS_PER_REQUEST) {

@@ -1,5 +1,5 @@
-//! Turns batches fetched from the source into *excerpts*: runs of batches that the target appends
-//! at their original offsets.
+//! Turns batches fetched from the source into *copied ranges*: runs of batches that the target
+//! appends at their original offsets.
 //!
 //! Committed records keep their bytes and their offsets. Aborted and empty batches and markers
 //! become gaps. So the copy has no transactions, and a promotion has nothing to repair.
@@ -46,12 +46,12 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Converts fetched batches into the next excerpt to append at the target, and advances the
-    /// cursor. Returns `None` if the source has sent nothing new.
+    /// Converts fetched batches into the next copied range to append at the target, and advances
+    /// the cursor. Returns `None` if the source has sent nothing new.
     ///
     /// # Errors
-    /// Fails if the first batch can't be copied. If a later batch can't, the excerpt ends before
-    /// that batch.
+    /// Fails if the first batch can't be copied. If a later batch can't, the copied range ends
+    /// before that batch.
     pub(super) fn take(&mut self, fetched: &Fetched, now_ms: i64) -> Result<Option<Bytes>> {
         let (first, bytes) = (self.next, fetched.bytes());
         ensure!(

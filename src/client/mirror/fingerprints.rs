@@ -1,6 +1,6 @@
-//! The target's list of the ACLs or quotas that were copied from a source. The list has a *receipt*
-//! for each, which is a hash of its fields. An item with a receipt isn't copied again, so one that
-//! is removed at the target doesn't come back.
+//! The target's list of the ACLs or quotas that were copied from a source. The list has a
+//! *fingerprint* for each, which is a hash of its fields. An item with a fingerprint isn't copied
+//! again, so one that is removed at the target doesn't come back.
 //!
 //! One more list has the keys of all sources' lists of ACLs, so that a mirror can tell whether
 //! another source still has an ACL.
@@ -23,8 +23,8 @@ const SOURCES: &str = "sources of ACLs";
 
 #[derive(Debug, Default)]
 pub(super) struct Fingerprints {
-    /// The key under which the target stores the receipts. `None` for a user who may not describe
-    /// the cluster.
+    /// The key under which the target stores the fingerprints. `None` for a user who may not
+    /// describe the cluster.
     list: Option<u64>,
     pub all: BTreeSet<u64>,
 }
@@ -36,8 +36,8 @@ pub(super) fn fingerprint_of(fields: Value) -> u64 {
 }
 
 impl Fingerprints {
-    /// Reads the target's receipts for this source, either those for ACLs or those for quotas, as
-    /// `kind` says.
+    /// Reads the target's fingerprints for this source, either those for ACLs or those for quotas,
+    /// as `kind` says.
     pub(super) fn read(pair: &mut Pair, kind: &str) -> Result<Fingerprints> {
         let list =
             fingerprint_of(json!([kind, pair.source.metadata(Some(&[]))?.cluster_id.as_deref()]));
@@ -56,7 +56,7 @@ impl Fingerprints {
         Ok(Fingerprints { list: field.map(|_| list), all: all.collect() })
     }
 
-    /// Reads the receipts of all other lists that were [registered](Receipts::register).
+    /// Reads the fingerprints of all other lists that were [registered](Fingerprints::register).
     pub(super) fn of_other_sources(&self, target: &mut Cluster) -> Result<BTreeSet<u64>> {
         let lists = Fingerprints::of_list(target, fingerprint_of(json!(SOURCES)))?.all;
         let mut all = BTreeSet::new();
@@ -73,7 +73,8 @@ impl Fingerprints {
         sources.store(target, &new)
     }
 
-    /// Replaces the receipts at the target with `new`. Only the additions and removals are sent.
+    /// Replaces the fingerprints at the target with `new`. Only the additions and removals are
+    /// sent.
     pub(super) fn store(&mut self, target: &mut Cluster, new: &BTreeSet<u64>) -> Result<()> {
         let Some(list) = self.list else { return Ok(()) };
         for some in Vec::from_iter(self.all.symmetric_difference(new)).chunks(ACLS_PER_CHANGE_MAX) {

@@ -1,4 +1,4 @@
-//! The partitions of a running mirror. A partition that isn't being copied is audited, and then
+//! The partitions of a running mirror. A partition that isn't being copied is checked, and then
 //! gets a *stream*, which carries its records from a reader thread to a writer thread.
 
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ const STEADY: Duration = Duration::from_secs(20);
 const SILENT_FAILURES: u32 = 4;
 
 enum State {
-    /// The partition isn't being copied, and is audited again at this time.
+    /// The partition isn't being copied, and is checked again at this time.
     Waits(Instant),
     /// The partition is being copied by this stream.
     Flows {
@@ -41,7 +41,7 @@ enum State {
     Stopped,
 }
 
-/// The result of a partition's last audit.
+/// The result of a partition's last prefix check.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LastPrefixCheck {
     Unknown,
@@ -49,8 +49,8 @@ enum LastPrefixCheck {
     /// may have failed since, for example because a second mirror has written the same records
     /// first.
     Passed,
-    /// The audit has found a permanent obstacle. The partition only stops if a second audit agrees,
-    /// since a deposed leader may have misled the first.
+    /// The prefix check has found a permanent obstacle. The partition only stops if a second prefix
+    /// check agrees, since a deposed leader may have misled the first.
     Suspect,
 }
 
@@ -112,8 +112,8 @@ impl Partitions {
         Partitions { slots: BTreeMap::new(), flow: flow.into(), readers, writers }
     }
 
-    /// Schedules a new audit for each partition whose stream has ended. Returns whether any audit
-    /// is due now.
+    /// Schedules a new prefix check for each partition whose stream has ended. Returns whether any
+    /// prefix check is due now.
     pub(super) fn collect(&mut self, notes: &mut Notes) -> bool {
         let (now, mut is_due) = (Instant::now(), false);
         for slot in self.slots.values_mut() {
@@ -143,7 +143,7 @@ impl Partitions {
         has_dropped || !old.is_empty()
     }
 
-    /// Ends all streams. Their partitions wait for a new audit.
+    /// Ends all streams. Their partitions wait for a new prefix check.
     pub(super) fn pause(&self, why: &str) {
         for slot in self.slots.values() {
             if let State::Flows { stream, .. } = &slot.state {
@@ -152,7 +152,8 @@ impl Partitions {
         }
     }
 
-    /// Audits the partitions whose audit is due, and starts a stream for each one that passes.
+    /// Checks the partitions whose prefix check is due, and starts a stream for each one that
+    /// passes.
     pub(super) fn start(
         &mut self,
         pair: &mut Pair,

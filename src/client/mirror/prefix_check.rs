@@ -1,8 +1,8 @@
-//! The *audit* of a mirrored partition: checks that the target's copy is a prefix of the source's
-//! log, so that copying may go on.
+//! The *prefix check* of a mirrored partition: verifies that the target's copy is a prefix of the
+//! source's log, so that copying may go on.
 //!
-//! An audit runs before the first record is copied, and again after any failure. The source may
-//! have lost records that it had served, and somebody else may have written to the copy.
+//! A prefix check runs before the first record is copied, and again after any failure. The source
+//! may have lost records that it had served, and somebody else may have written to the copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -29,7 +29,7 @@ pub enum Obstacle {
     Stopped(String),
 }
 
-/// A partition that has passed its audit, with the state from which copying goes on.
+/// A partition that has passed its prefix check, with the state from which copying goes on.
 #[derive(Debug)]
 pub struct Verified {
     pub ends: Ends,
@@ -42,7 +42,7 @@ pub struct Verified {
     last: Option<Fingerprint>,
 }
 
-/// The result of a partition's audit.
+/// The result of a partition's prefix check.
 pub type Finding = Result<Verified, Obstacle>;
 
 /// A record's offset and timestamp, and a hash of its key, value and headers. Records of the two
@@ -259,7 +259,7 @@ fn find_last_records(target: &mut Cluster, parts: &[&Part], all: &mut [Finding])
     }
 }
 
-/// Runs one more check on the partitions that have passed their audit so far. It fetches the
+/// Runs one more check on the partitions that have passed their prefix check so far. It fetches the
 /// source's batches at the partition's `offset`, if there is one, and passes them to `judge`.
 fn check_at_source(
     source: &mut Cluster,

@@ -22,7 +22,7 @@ use hutong_protocol::limits::ENTRY_BYTES_TARGET;
 /// How long the source may wait for records.
 const WAIT_MS: i32 = 500;
 /// After this many Fetch responses in a row that have bytes but nothing to copy, the affected
-/// partitions fail and are audited again.
+/// partitions fail and are checked again.
 const USELESS_MAX: u32 = 3;
 
 /// A partition that a reader thread fetches, with its cursor and the queue of its writer thread.

@@ -160,8 +160,8 @@ impl Mirror {
         self.partitions.flow.written_bytes.load(Ordering::Relaxed)
     }
 
-    /// Runs the round or the audits that are due, and returns whether any were. It must be called
-    /// several times a second.
+    /// Runs the round or the prefix checks that are due, and returns whether any were. It must be
+    /// called several times a second.
     ///
     /// # Errors
     /// Fails only if the target doesn't accept mirrored topics. Any other failure is printed as a
@@ -442,7 +442,7 @@ impl Mirror {
 
     /// How many partitions have stopped, and need an operator.
     pub fn stopped(&self) -> usize {
-        // `progress` is only as new as the last round, and an audit may have stopped more
+        // `progress` is only as new as the last round, and a prefix check may have stopped more
         // partitions since.
         let checked = self.partitions.slots.values().filter(|slot| slot.is_stopped()).count();
         checked.max(self.progress.iter().map(|progress| progress.stopped).sum())

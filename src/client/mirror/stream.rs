@@ -1,7 +1,7 @@
 //! The state that a mirror's reader and writer threads share.
 //!
 //! A *stream* carries one partition from a reader to a writer. Any failure ends it for good, and
-//! only an audit begins a new one. So neither thread has anything to repair.
+//! only a prefix check begins a new one. So neither thread has anything to repair.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
@@ -92,8 +92,8 @@ impl Flow {
         std::thread::sleep(until.saturating_duration_since(Instant::now()));
     }
 
-    /// Waits until the queued writes are below the memory limit, and then charges this excerpt to
-    /// that limit.
+    /// Waits until the queued writes are below the memory limit, and then charges this copied range
+    /// to that limit.
     pub(super) fn load(
         self: &Arc<Flow>,
         stream: Arc<Stream>,

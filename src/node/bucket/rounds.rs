@@ -166,8 +166,8 @@ impl Rounds {
         }
     }
 
-    /// Waits for evidence that this node's settings have all changes that were made before this
-    /// call, and returns them.
+    /// Waits for a barrier proof that this node's settings have all changes that were made before
+    /// this call, and returns them.
     fn confirmed_settings(&self) -> Result<BucketConfig> {
         let shard = OwnShard::of(&self.node, 0);
         let (asked_at, began) = (shard.facts()?.at, Instant::now());

@@ -86,9 +86,9 @@ struct Watch {
     free_memory: FreeMemory,
     demands: Vec<Arc<Demand>>,
     mailboxes: Vec<Mailbox>,
-    /// Asks the other thread for one region.
+    /// Asks the other thread for one arena.
     order: flume::Sender<()>,
-    /// The shard that gets the region which is being made ready.
+    /// The shard that gets the arena which is being made ready.
     ordered_for: Option<usize>,
     /// When the log last told of a shortage.
     noted: Option<Instant>,

@@ -1,4 +1,4 @@
-//! A shard's side of the cache's memory: it reports what it needs, takes new regions, and returns
+//! A shard's side of the cache's memory: it reports what it needs, takes new arenas, and returns
 //! free ones to the system.
 
 use std::sync::Arc;

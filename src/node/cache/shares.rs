@@ -1,4 +1,4 @@
-//! Decides how many regions of memory each shard has for the older entries of its journals.
+//! Decides how many arenas of memory each shard has for the older entries of its journals.
 //!
 //! A shard gets what it needs while there is enough. After that, memory goes from the shard whose
 //! cache covers the longest time to the one whose cache covers the shortest. So a busy shard may
@@ -11,7 +11,7 @@ use crate::os::disk_memory::ARENA_BYTES;
 
 /// After memory was short, the cache doesn't grow for this many checks.
 const CALM_CHECKS: u32 = 50;
-/// A shard gives back regions once it hasn't needed them for this many checks.
+/// A shard gives back arenas once it hasn't needed them for this many checks.
 const SURPLUS_CHECKS: u32 = 50;
 /// A shard only gives memory to another one if its cache covers more time by this factor, and by
 /// `LEAD`.
@@ -56,25 +56,25 @@ pub(super) struct Need {
 #[derive(Clone, Copy, Debug, Default)]
 struct Share {
     arenas: usize,
-    /// How many regions the shard needs, within its own bound.
+    /// How many arenas the shard needs, within its own bound.
     wanted: usize,
     covers: Duration,
-    /// For how many checks in a row the shard has had more regions than it needs.
+    /// For how many checks in a row the shard has had more arenas than it needs.
     surplus_checks: u32,
-    /// The most regions that the shard has needed in these checks.
+    /// The most arenas that the shard has needed in these checks.
     most_wanted: usize,
 }
 
-/// The regions of all shards.
+/// The arenas of all shards.
 #[derive(Debug)]
 pub(super) struct Shares {
     bounds: CacheBounds,
     shares: Vec<Share>,
-    /// How many more regions the free memory allows until the next check.
+    /// How many more arenas the free memory allows until the next check.
     spare_arenas: usize,
     /// For how many more checks the cache doesn't grow.
     calm_checks: u32,
-    /// The shortage for which regions were taken back since the last check, in bytes.
+    /// The shortage for which arenas were taken back since the last check, in bytes.
     covered_shortage: usize,
 }
 
@@ -90,7 +90,7 @@ impl Shares {
         }
     }
 
-    /// The number of regions of each shard.
+    /// The number of arenas of each shard.
     pub fn arenas(&self) -> impl Iterator<Item = usize> {
         self.shares.iter().map(|share| share.arenas)
     }
@@ -104,12 +104,12 @@ impl Shares {
         self.shares.iter().any(|share| share.arenas > 0 || share.wanted > 0)
     }
 
-    /// Takes regions back that are needed elsewhere, or not at all.
+    /// Takes arenas back that are needed elsewhere, or not at all.
     pub fn check(&mut self, supply: Supply) {
         self.covered_shortage = 0;
         self.calm_checks = self.calm_checks.saturating_sub(1);
         for share in &mut self.shares {
-            // One spare region stays, so that a light load doesn't get a new one for each entry.
+            // One spare arena stays, so that a light load doesn't get a new one for each entry.
             let has_surplus = share.arenas > share.wanted + 1;
             share.surplus_checks = if has_surplus { share.surplus_checks + 1 } else { 0 };
             share.most_wanted = if has_surplus { share.most_wanted.max(share.wanted) } else { 0 };
@@ -127,7 +127,7 @@ impl Shares {
         }
     }
 
-    /// Takes regions back if memory has become shorter since the last check. The shards need a
+    /// Takes arenas back if memory has become shorter since the last check. The shards need a
     /// moment to free what they have already lost.
     pub fn glance(&mut self, supply: Supply) {
         let Supply::Short { by } = supply else { return };
@@ -147,7 +147,7 @@ impl Shares {
         }
     }
 
-    /// If a shard needs a region and there is none, takes one from a shard that covers more time.
+    /// If a shard needs an arena and there is none, takes one from a shard that covers more time.
     fn even_out(&mut self) {
         let Some(needy) = self.neediest().filter(|_| self.calm_checks == 0 && !self.has_room())
         else {
@@ -174,12 +174,12 @@ impl Shares {
             && self.arenas().sum::<usize>() < self.bounds.node_arenas()
     }
 
-    /// The shard for which the next region should be made ready, if any.
+    /// The shard for which the next arena should be made ready, if any.
     pub fn next_to_grow(&self) -> Option<usize> {
         self.neediest().filter(|_| self.has_room())
     }
 
-    /// A region for this shard is ready. Returns false if memory has become short meanwhile.
+    /// An arena for this shard is ready. Returns false if memory has become short meanwhile.
     pub fn grow(&mut self, shard: usize) -> bool {
         let grows = self.calm_checks == 0;
         self.shares[shard].arenas += usize::from(grows);
@@ -199,11 +199,11 @@ mod tests {
 
     const PLENTY: Supply = Supply::Enough { spare: usize::MAX };
 
-    /// Shards that each write a number of regions in a second, into caches that keep 300 seconds.
+    /// Shards that each write a number of arenas in a second, into caches that keep 300 seconds.
     struct Node {
         shares: Shares,
         rates: Vec<f64>,
-        /// How many regions each shard has filled.
+        /// How many arenas each shard has filled.
         filled: Vec<f64>,
     }
 
@@ -215,7 +215,7 @@ mod tests {
             Node { shares, rates: rates.to_vec(), filled: vec![0.0; rates.len()] }
         }
 
-        /// Returns the regions of each shard after this many checks, of which a second has ten.
+        /// Returns the arenas of each shard after this many checks, of which a second has ten.
         fn run(&mut self, checks: u32, supply: Supply) -> Vec<usize> {
             for _ in 0..checks {
                 let shards = self.filled.iter_mut().zip(&self.rates).zip(self.shares.arenas());

@@ -20,7 +20,7 @@ pub(crate) fn replay(dir: &Path, files: GroupFiles, node: LastNode<'_>) -> Resul
     first.map_err(|why| anyhow!("the catalog can't be read: {why}"))
 }
 
-/// The checkpoint with which a group begins anew, unless the group was given up.
+/// The checkpoint with which a group begins anew, unless the group was discarded.
 pub(crate) fn checkpoint_of(
     alone: &Alone,
     group: RaftGroupId,

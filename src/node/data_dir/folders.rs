@@ -121,7 +121,7 @@ fn unnoted_losses(
     copies: &VoteCopies,
 ) -> Vec<RaftGroupId> {
     let has_voted = groups.iter().any(|group| own_vote(path, *group).is_some());
-    // A backup has no folders for groups that were given up.
+    // A backup has no folders for groups that were discarded.
     let has_started = has_voted && !path.join(NEW_COPY).exists();
     let is_lost = |group: &RaftGroupId| {
         let dir = group_dir(path, *group);

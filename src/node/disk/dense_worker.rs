@@ -1,7 +1,7 @@
 //! The thread of a node that runs the jobs on dense files, and frees removed files.
 //!
-//! The thread runs one job of each [`JobSlot`] at a time, and the lanes take turns step by step.
-//! Each step draws on the disk's `budget`. Jobs that aren't urgent are slowed further while
+//! The thread runs one job of each [`JobSlot`] at a time, and the job slots take turns step by
+//! step. Each step draws on the disk's `budget`. Jobs that aren't urgent are slowed further while
 //! journals are written.
 //!
 //! The node doesn't join this thread. The thread ends with the process, and only then is the data
@@ -29,8 +29,8 @@ use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
 /// The thread frees its memory for sorting after this long without a job that settles records.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// How many steps urgent settling does for each step of another lane. Otherwise the lanes get equal
-/// turns, so that compaction keeps up with what is settled.
+/// How many steps urgent settling does for each step of another job slot. Otherwise the job slots
+/// get equal turns, so that compaction keeps up with what is settled.
 const SETTLE_WEIGHT: u64 = 4;
 
 /// How often the thread checks whether an upload to the bucket has made room for the next pack.
@@ -74,7 +74,7 @@ impl DenseWorker {
         Ok(DenseWorker { orders, is_awaited })
     }
 
-    /// Runs a job after the earlier ones of its lane.
+    /// Runs a job after the earlier ones of its job slot.
     pub fn run(&self, job: Box<Job>, report_to: Mailbox) {
         let is_urgent = job.is_urgent;
         // Sending can't fail, since the thread only ends when all senders are gone.
@@ -88,12 +88,12 @@ impl DenseWorker {
         let _ = self.orders.unbounded_send(Order::Remove(group, file));
     }
 
-    /// Tells the thread that a spare segment may have been removed, so that it frees the space.
+    /// Tells the thread that a recycled segment may have been removed, so that it frees the space.
     pub(crate) fn note_removed_recycled(&self) {
         let _ = self.orders.unbounded_send(Order::RecycledRemoved);
     }
 
-    /// Makes a Raft group's job in this lane urgent, unless the job has ended.
+    /// Makes a Raft group's job in this job slot urgent, unless the job has ended.
     pub(crate) fn hurry(&self, group: RaftGroupId, job_slot: JobSlot) {
         let _ = self.orders.unbounded_send(Order::Hurry(group, job_slot));
         self.is_awaited.store(true, Ordering::Relaxed);
@@ -152,11 +152,11 @@ fn work(
     }
 }
 
-/// The jobs of one lane. The first one is under way.
+/// The jobs of one job slot. The first one is under way.
 #[derive(Default)]
 struct Queue {
     jobs: VecDeque<QueuedJob>,
-    /// How many steps the thread has done since this lane last had a turn.
+    /// How many steps the thread has done since this job slot last had a turn.
     waited: u64,
     /// Counts the packs that wait for their upload: each holds one clone of this `Arc`, and a large
     /// pack holds two.
@@ -177,14 +177,15 @@ impl AsRef<[u8]> for CountedPack {
 }
 
 impl Queue {
-    /// Whether this lane can do a step. The thread never blocks on the network, so the lane pauses
-    /// while too many packs wait for their upload.
+    /// Whether this job slot can do a step. The thread never blocks on the network, so the job slot
+    /// pauses while too many packs wait for their upload.
     fn has_work(&self) -> bool {
         !self.jobs.is_empty() && Arc::strong_count(&self.packs) <= PACKS_IN_FLIGHT_MAX
     }
 
-    /// Whether this lane runs without the rests of background work. An urgent job also hurries the
-    /// jobs ahead of it. Packs for the bucket always hurry, or they would fall behind producers.
+    /// Whether this job slot runs without the rests of background work. An urgent job also hurries
+    /// the jobs ahead of it. Packs for the bucket always hurry, or they would fall behind
+    /// producers.
     fn is_urgent(&self) -> bool {
         self.has_work()
             && self
@@ -193,7 +194,7 @@ impl Queue {
                 .any(|QueuedJob { job, .. }| job.is_urgent || job.job_slot() == JobSlot::Pack)
     }
 
-    /// The user of the disk to which this lane's next step is charged.
+    /// The user of the disk to which this job slot's next step is charged.
     fn user(&self) -> DiskUser {
         match self.jobs.front().map(|queued| &queued.job.task) {
             _ if self.jobs.iter().any(|queued| queued.job.outranks_producers) => DiskUser::Repairs,
@@ -233,8 +234,9 @@ struct JobSlots {
 
 impl JobSlots {
     fn add(&mut self, queued: QueuedJob) {
-        // A brief job that keeps a segment as a dense file goes to `JobSlot::Answer`. In the lane
-        // that settles records, its urgency would also hurry the long copies of other Raft groups.
+        // A brief job that keeps a segment as a dense file goes to `JobSlot::Answer`. In the job
+        // slot that settles records, its urgency would also hurry the long copies of other Raft
+        // groups.
         let is_brief = matches!(&queued.job.task, Task::Keep(task) if task.is_brief());
         let job_slot = if is_brief { JobSlot::Answer } else { queued.job.job_slot() };
         self.queues[job_slot as usize].jobs.push_back(queued);
@@ -246,7 +248,7 @@ impl JobSlots {
         }
     }
 
-    /// The lane that does the next step: the one that has waited longest, by its weight.
+    /// The job slot that does the next step: the one that has waited longest, by its weight.
     fn take_turn(&mut self, only_urgent: bool) -> Option<&mut Queue> {
         self.queues.iter_mut().for_each(|queue| queue.waited += 1);
         let is_urgent = self.queues[JobSlot::Settle as usize].is_urgent();
@@ -296,8 +298,8 @@ mod tests {
         }
     }
 
-    /// Gives each lane jobs that are urgent or not. Returns how many of 100 turns each one gets, if
-    /// `rests` says in which turns only urgent jobs may run.
+    /// Gives each job slot jobs that are urgent or not. Returns how many of 100 turns each one
+    /// gets, if `rests` says in which turns only urgent jobs may run.
     fn turns(jobs: [&[bool]; 3], rests: fn(usize) -> bool) -> [usize; 3] {
         let mut job_slots = JobSlots::default();
         for ((job_slot, queue), jobs) in (0..).zip(&mut job_slots.queues).zip(jobs) {

@@ -2,8 +2,8 @@
 //!
 //! A journal only gets space if there is still room for a checkpoint besides it. Without new
 //! checkpoints, no journal could ever be trimmed. A Raft group also has to wait while another group
-//! has no segment at all. *Spares*, the files that one group keeps for reuse, are room for all
-//! others.
+//! has no segment at all. Recycled segments, the files that one group keeps for reuse, are room for
+//! all others.
 //!
 //! Journals also leave a reserve for settling, which must write before it can free a segment. Other
 //! dense files leave that reserve and room for a segment.
@@ -92,7 +92,7 @@ pub fn groups(data_dir: &Path) -> Vec<Listed> {
     group_ids(data_dir).into_iter().filter_map(list).collect()
 }
 
-/// How many of these files are segments, or spares, as the prefix says.
+/// How many of these files are segments in use, or recycled ones, as the prefix says.
 pub fn count(names: &[String], prefix: &str) -> u64 {
     names.iter().filter(|name| segment_of_name(name, prefix).is_some()).count() as u64
 }
@@ -211,8 +211,8 @@ pub(crate) fn make_for_dense(
     Ok(leaves)
 }
 
-/// Whether a *spare*, the file of a removed segment, may be reused as a new segment. If settling
-/// has used up its reserve of disk space, the spare must stay to replace that reserve.
+/// Whether the file of a removed segment may be reused as a new segment. If settling
+/// has used up its reserve of disk space, the file must stay to replace that reserve.
 pub(crate) fn may_reuse(data_dir: &Path, ring: Ring) -> bool {
     let (room, segment_bytes) = (Room::of(data_dir, &groups(data_dir), ring), ring.segment_bytes);
     room.free / 2 >= segment_bytes
@@ -302,7 +302,7 @@ pub(crate) fn remove_recycled(data_dir: &Path) -> bool {
     remove_where(data_dir, is_unused)
 }
 
-/// Whether this is the name of a spare, or of a file whose space is still to be freed.
+/// Whether this is the name of a recycled segment, or of a file whose space is still to be freed.
 pub(crate) fn is_unused(name: &str) -> bool {
     is_removed(name) || segment_of_name(name, "spare-").is_some()
 }

@@ -5,7 +5,7 @@
 //! - `segment_source`: reads segments for recovery and the offline tools
 //! - `dense_worker`, `dense_files/`: the thread that does the jobs on dense files, and its access
 //!   to the disk
-//! - `ring`: the sizes that bound the segments and spares of a node
+//! - `ring`: the sizes that bound a node's segments, including the recycled ones
 //! - `recycled`: keeps the files of removed segments, for new segments and for dense files
 //! - `removed`: frees the space of removed files bit by bit
 //! - `zeros`: fills new segments with zeros while that makes journal writes faster

@@ -1,4 +1,4 @@
-//! Recycles segment files. The file of a removed segment becomes a *spare* and is used again, so
+//! Recycles segment files. The file of a removed segment is kept and used again, so
 //! that a steady load needs no zeros and frees no blocks.
 
 use std::collections::BTreeSet;
@@ -20,13 +20,14 @@ use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 
 /// At least this many files of removed segments are kept for reuse in each group.
 pub(crate) const RECYCLED_SEGMENTS_MIN: u64 = 2;
-/// A Raft group keeps one spare file for this many segments of its journal, if that is more than
-/// `RECYCLED_SEGMENTS_MIN`. Retention frees many segments at once, which are then needed again one
-/// by one.
+/// A Raft group keeps one recycled segment for this many segments of its journal, if that is more
+/// than `RECYCLED_SEGMENTS_MIN`. Retention frees many segments at once, which are then needed again
+/// one by one.
 const SEGMENTS_PER_RECYCLED: u64 = 8;
 
 impl Ring {
-    /// Whether these Raft groups have more segments and spare files than `--journal-bytes` allows.
+    /// Whether these Raft groups have more segments and recycled segments than `--journal-bytes`
+    /// allows.
     fn is_exceeded(self, groups: &[Listed]) -> bool {
         let files = groups
             .iter()
@@ -56,7 +57,8 @@ impl Erasing {
         }
     }
 
-    /// Deletes the spares and the removed files of a Raft group, if erasing is on for that group.
+    /// Deletes the recycled segments and the removed files of a Raft group, if erasing is on for
+    /// that group.
     pub(crate) fn erase(&self, data_dir: &Path, group: RaftGroupId) {
         if self.groups().contains(&group) {
             let names = names_in(&group_dir(data_dir, group)).unwrap_or_default();
@@ -68,9 +70,9 @@ impl Erasing {
 /// Finds the file of a removed segment for reuse, and renames it to `half_made`. Its old bytes
 /// remain. An entry states its position, so an old one can't be taken for a new one.
 ///
-/// A spare file with the new segment's number, or a higher one, isn't used. Such files exist after
-/// a journal was given up for a snapshot, and their entries may have the same positions as new
-/// ones.
+/// A recycled segment with the new segment's number, or a higher one, isn't used. Such files exist
+/// after a journal was discarded for a snapshot, and their entries may have the same positions as
+/// new ones.
 pub(crate) fn take_recycled(
     path: &Path,
     half_made: &Path,
@@ -88,7 +90,7 @@ pub(crate) fn take_recycled(
             continue;
         }
         match fs::rename(&recycled, half_made) {
-            // The spare segment file was taken or deleted meanwhile, to make room for a dense file.
+            // The recycled segment was taken or deleted meanwhile, to make room for a dense file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             renamed => renamed?,
         }
@@ -104,19 +106,20 @@ pub(crate) fn take_recycled(
     Ok(None)
 }
 
-/// Renames a spare segment to `to`, if the Raft group has more files than it will need again, as
-/// after a burst. Overwriting a spare is faster than freeing its blocks and allocating new ones.
+/// Renames a recycled segment to `to`, if the Raft group has more files than it will need again, as
+/// after a burst. Overwriting a recycled segment is faster than freeing its blocks and allocating
+/// new ones.
 pub(crate) fn take_surplus(data_dir: &Path, ring: Ring, group: RaftGroupId, to: &Path) -> bool {
     let recycled_segments = recycled_segments(&group_dir(data_dir, group)).unwrap_or_default();
-    // A journal that still grows has fewer spares, and needs them itself.
+    // A journal that still grows has fewer recycled segments, and needs them itself.
     recycled_segments.len() as u64 >= RECYCLED_SEGMENTS_MIN
         && ring.is_exceeded(&disk_room::groups(data_dir))
         && recycled_segments.iter().max().is_some_and(|recycled| fs::rename(recycled, to).is_ok())
 }
 
-/// Turns a segment into a spare. If the node then has too many files, the Raft groups with the most
-/// surplus spares lose some. So disk space moves from groups that were busy to groups that are busy
-/// now.
+/// Recycles a segment. If the node then has too many files, the Raft groups with the most
+/// surplus recycled segments lose some. So disk space moves from groups that were busy to groups
+/// that are busy now.
 pub fn remove_segment(
     data_dir: &Path,
     ring: Ring,
@@ -156,7 +159,7 @@ pub fn remove_segment(
         else {
             break;
         };
-        // Delete the spare segment file with the highest number, since it is the last that can be
+        // Delete the recycled segment with the highest number, since it is the last that can be
         // used again.
         let last = (0..names.len()).max_by_key(|at| segment_of_name(&names[*at], "spare-"));
         let name = names.swap_remove(last.expect("it has a spare"));
@@ -165,20 +168,20 @@ pub fn remove_segment(
     Ok(())
 }
 
-/// Whether the journal in `dir`, whose files have these `names`, has a use for spares. One that
-/// takes its space in parts has none.
+/// Whether the journal in `dir`, whose files have these `names`, has a use for recycled segments.
+/// One that takes its space in parts has none.
 pub(crate) fn reuses_files(dir: &Path, names: &[String]) -> bool {
     let last = names.iter().max_by_key(|name| segment_of_name(name, "segment-"));
     let last = last.filter(|name| segment_of_name(name, "segment-").is_some());
     last.is_none_or(|name| disk_room::allocated(&dir.join(name)).is_none())
 }
 
-/// Removes the spares of the journal in `dir`. Their space is freed later.
+/// Removes the recycled segments of the journal in `dir`. Their space is freed later.
 pub(crate) fn discard_recycled(dir: &Path) -> io::Result<()> {
     recycled_segments(dir)?.iter().try_for_each(|recycled| remove_later(recycled))
 }
 
-/// Turns a removed dense file back into a spare segment, if it once was a segment. The file must
+/// Turns a removed dense file back into a recycled segment, if it once was a segment. The file must
 /// have no other name and no reader.
 pub(crate) fn revive(path: &Path, file: &File, segment_bytes: u64) -> bool {
     let dir = path.parent().unwrap_or(path);

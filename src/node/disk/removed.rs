@@ -1,9 +1,9 @@
-//! Frees the space of removed dense files and spares bit by bit.
+//! Frees the space of removed dense files and recycled segments bit by bit.
 //!
 //! A file system that discards freed blocks keeps the disk busy for a time that grows with the
 //! file, and journal writes wait meanwhile (`kernel-notes/011-*`). So a removed file is only
 //! renamed at first. Any number of such files can wait, also through a restart. A dense file that
-//! once was a segment becomes a spare segment, if its journal needs one.
+//! once was a segment becomes a recycled segment, if its journal needs one.
 
 use std::cmp::Reverse;
 use std::fs::{self, File};
@@ -101,7 +101,7 @@ impl Removed {
             }
         }
         // The shortest file is freed first: it may be truncated already, while a whole file may
-        // still become a spare segment.
+        // still become a recycled segment.
         self.listed.sort_by_cached_key(|path| {
             Reverse(fs::metadata(path).map_or(0, |metadata| metadata.len()))
         });

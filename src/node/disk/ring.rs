@@ -1,9 +1,9 @@
-//! The sizes of a node's *ring*: all its segments and spare files together.
+//! The sizes of a node's *ring*: all its segments, including the recycled ones.
 
 use hutong_core::journal::sizes::JournalSizes;
 use hutong_protocol::limits::SMALL_JOURNAL_STEP_BYTES;
 
-/// The sizes that bound how many segments and spare files a node keeps.
+/// The sizes that bound how many segments a node keeps, including the recycled ones.
 #[derive(Clone, Copy)]
 pub struct Ring {
     pub segment_bytes: u64,

@@ -304,7 +304,7 @@ fn warn_if_failed(job: impl Display, result: Result<(), impl Display>) -> Option
     None
 }
 
-/// Calls `make`. If the disk is full, deletes the spare segments and calls `make` once more.
+/// Calls `make`. If the disk is full, deletes the recycled segments and calls `make` once more.
 fn with_room_of_recycled(
     data_dir: &Path,
     mut make: impl FnMut() -> io::Result<()>,
@@ -341,7 +341,7 @@ fn overwrite(path: &Path, in_progress_file: &[u8]) -> io::Result<()> {
 }
 
 /// Makes a file of the full size at `path`. It has the header, and then zeros or the old content of
-/// a spare file.
+/// a recycled segment.
 fn create_segment(
     path: &Path,
     ring: Ring,
@@ -404,7 +404,7 @@ fn grow_segment(
 }
 
 /// Frees the disk space behind the first `bytes` bytes of a segment, or removes it with 0 bytes.
-/// The spares of its journal go, too.
+/// The recycled segments of its journal go, too.
 fn shrink_segment(path: &Path, bytes: u64) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     if bytes == 0 {
@@ -505,7 +505,8 @@ mod tests {
         for n in 0..3 {
             remove(&dir, n);
         }
-        // Spare files with the same or a higher number may hold entries with the same positions.
+        // Recycled segments with the same or a higher number may hold entries with the same
+        // positions.
         create(&dir, 0, b"first", &mut calm());
         assert!(fs::read(path(0)).unwrap()[5..].iter().all(|byte| *byte == 0));
         assert_eq!(
@@ -558,7 +559,7 @@ mod tests {
         for n in 0..5 {
             remove(&dir, n);
         }
-        // The journal has 27 segments left, and keeps one spare file for every eight.
+        // The journal has 27 segments left, and keeps one recycled segment for every eight.
         assert_eq!(recycled_segments(&group_dir(&dir, GROUP)).unwrap().len(), 3);
     }
 

@@ -50,7 +50,7 @@ pub struct Filling {
 
 /// Whether a write passes the point in its segment from which the journal will soon need the next.
 pub(crate) fn passes_mark(segment: SegmentId, segment_bytes: u64, written: Range<u64>) -> bool {
-    // A young journal only asks for its second segment near the middle of the first.
+    // A small journal only asks for its second segment near the middle of the first.
     let eighths = if segment == SegmentId(0) { 5 } else { 2 };
     written.contains(&(segment_bytes / 8 * eighths))
 }

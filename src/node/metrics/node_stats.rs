@@ -1,4 +1,4 @@
-//! Collects the *pulse* of every node: a few numbers about its load and health, for the web UI.
+//! Collects the statistics of every node: a few numbers about its load and health, for the web UI.
 //! This node's shards are asked through their mailboxes, and those of other nodes over the peer
 //! protocol.
 
@@ -32,13 +32,13 @@ pub struct NodeStats {
     /// When the node was asked.
     pub at: Instant,
     /// A warning about the Raft groups that would stop after the loss of one rack. Only the node
-    /// that collects the pulses fills it in.
+    /// that collects the statistics fills it in.
     pub rack_warning: Option<String>,
-    /// The journal cache of each shard. Only the node that collects the pulses fills it in.
+    /// The journal cache of each shard. Only the node that collects the statistics fills it in.
     pub caches: Vec<CacheNumbers>,
 }
 
-/// The pulse of each node that runs, or why there is none.
+/// The statistics of each node that runs, or why there are none.
 pub type ByNode = BTreeMap<u32, Result<NodeStats, String>>;
 
 /// The last result, and the connections for the next one.
@@ -64,7 +64,7 @@ impl NodeFacts {
 }
 
 impl StatsCollector {
-    /// The pulses now, or a moment ago.
+    /// The statistics now, or a moment ago.
     ///
     /// # Errors
     /// If this node doesn't know its cluster.

@@ -1,7 +1,7 @@
 //! A connection to a node from outside its cluster, with one question at a time. It blocks, and is
 //! for tools, for nodes that haven't joined or aren't open yet, and for metrics.
 //!
-//! Each connection begins with the hello of a *visitor*, which is no member of the cluster. The
+//! Each connection begins with the hello of an admin client, which is no member of the cluster. The
 //! node's answer tells which node and shard it is, and which version of the protocol it speaks.
 
 use std::io::ErrorKind;
@@ -57,8 +57,8 @@ impl NodeConnection {
         })
     }
 
-    /// Connects to a shard and says hello once. A visitor's hello gets the name of this program's
-    /// release. The inner error is the node's refusal.
+    /// Connects to a shard and says hello once. An admin client's hello gets the name of this
+    /// program's release. The inner error is the node's refusal.
     ///
     /// # Errors
     /// A message that names the address, if no node answers there.
@@ -93,7 +93,7 @@ impl NodeConnection {
         &self.address
     }
 
-    /// Sends a visitor's request. The inner error is the node's refusal.
+    /// Sends an admin client's request. The inner error is the node's refusal.
     ///
     /// # Errors
     /// A message that names the address, if no valid answer arrives in time.

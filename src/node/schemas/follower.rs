@@ -42,7 +42,7 @@ fn follow(schemas: Schemas) {
     let (queue, mut has_failed) = (&schemas.0.waiters.receiver, false);
     let mut waiters = Vec::new();
     loop {
-        // Those who come later need a later lead check.
+        // Those who come later need a later read index check.
         waiters.extend(queue.drain());
         let result = catch_up(&schemas);
         match &result {
@@ -66,7 +66,7 @@ fn follow(schemas: Schemas) {
     }
 }
 
-/// Reads up to an end that a lead check has confirmed.
+/// Reads up to an end that a read index check has confirmed.
 fn catch_up(schemas: &Schemas) -> Result<(), Failure> {
     let (link, view) = (&schemas.0.link, schemas.view());
     let mut until = Instant::now() + TIMEOUT;

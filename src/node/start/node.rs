@@ -59,7 +59,7 @@ use hutong_protocol::security::names::Protocol;
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many segments a busy journal has on top of its part of `--journal-bytes`: the one being
-/// written, those made ahead, and spares.
+/// written, those made ahead, and recycled segments.
 const RING_SEGMENTS: u64 = 5;
 
 /// A second signal within this time counts as the same one.
@@ -223,7 +223,7 @@ fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
     Ok(config)
 }
 
-/// The sizes that bound the node's segments and spares.
+/// The sizes that bound the node's segments, including the recycled ones.
 fn ring_of(config: &Config, dir: &DataDir) -> Ring {
     let Settling { journal_bytes, disk_bytes, .. } = config.settling;
     Ring { segment_bytes: dir.facts().segment_bytes, journal_bytes, disk_bytes }

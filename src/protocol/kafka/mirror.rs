@@ -1,14 +1,14 @@
 //! The requests of a mirror, whose batches keep the offsets of their source.
 //!
-//! The request is Produce with [`MIRROR_ACKS`]. In place of its records, each partition has an
-//! *excerpt*:
+//! The request is Produce with [`MIRROR_ACKS`]. In place of its records, each partition has a
+//! *copied range*:
 //!
 //! ```text
 //! 0 from i64     8 any number of batches, whose offsets rise from there on, with gaps
 //! ```
 //!
 //! The batches are only appended if the log ends at `from`. So retries, reordered requests and two
-//! mirrors at once are harmless. An excerpt without batches moves the log start to `from`.
+//! mirrors at once are harmless. A copied range without batches moves the log start to `from`.
 //!
 //! The target sets the leader epochs of the batches. So that field of the first batch is free to
 //! say when late records have arrived at the source, in seconds since 1970 as u32.
@@ -37,7 +37,7 @@ pub const FROM_BYTES: usize = 8;
 /// All offsets of a mirror are below this. So no sum of two of them overflows.
 pub const OFFSET_END: i64 = 1 << 61;
 
-/// The leader epoch of an excerpt that tells no arrival time.
+/// The leader epoch of a copied range that tells no arrival time.
 const NO_ARRIVAL: i32 = -1;
 
 /// The source of a topic, if it is a mirror.
@@ -53,12 +53,12 @@ pub fn filler(offset: i64, timestamp: i64) -> [u8; MARKER_BYTES] {
     batch
 }
 
-/// An excerpt that is being built.
+/// A copied range that is being built.
 #[derive(Debug)]
 pub struct CopiedRange(Vec<u8>);
 
 impl CopiedRange {
-    /// An excerpt without batches, with room for so many bytes of them.
+    /// A copied range without batches, with room for this many bytes of them.
     pub fn new(from: i64, room: usize) -> CopiedRange {
         let mut bytes = Vec::with_capacity(FROM_BYTES + room + MARKER_BYTES);
         bytes.extend(from.to_be_bytes());
@@ -97,26 +97,26 @@ impl CopiedRange {
         self.0.len() - FROM_BYTES
     }
 
-    /// Returns the excerpt's bytes for the request.
+    /// Returns the copied range's bytes for the request.
     pub fn finish(mut self) -> Bytes {
         self.0.shrink_to_fit();
         self.0.into()
     }
 }
 
-/// The `from` and the batches of an excerpt.
+/// The `from` and the batches of a copied range.
 pub fn split(copied_range: &[u8]) -> Option<(i64, &[u8])> {
     copied_range.split_first_chunk().map(|(from, batches)| (i64::from_be_bytes(*from), batches))
 }
 
-/// The time by which the late records among an excerpt's batches have arrived at the source. The
-/// mirror of an older release leaves a leader epoch there, which gives a harmless time in 1970.
+/// The time by which the late records among a copied range's batches have arrived at the source.
+/// The mirror of an older release leaves a leader epoch there, which gives a harmless time in 1970.
 pub fn arrival_of(batches: &[u8]) -> Option<Wallclock> {
     let field = BatchHeader::read(batches)?.leader_epoch;
     (field != NO_ARRIVAL).then(|| Wallclock(i64::from(field.cast_unsigned()) * 1000))
 }
 
-/// Checks an excerpt, without looking into its records. The source has done that.
+/// Checks a copied range, without looking into its records. The source has done that.
 ///
 /// # Errors
 /// A sentence for the sender.

@@ -10,8 +10,8 @@
 //! | OffsetCommit | empty | the offsets count as copied |
 //! | OffsetFetch | empty | a partition in the response has the offset i64 that was copied last |
 //! | | | or an empty field, if it is new to the group and has no committed offset |
-//! | DescribeAcls | a list's key u64 | the response only has the list's receipts, each a u64 |
-//! | CreateAcls | a change of receipts | it makes only that change, and has one result |
+//! | DescribeAcls | a list's key u64 | the response only has the list's fingerprints, each a u64 |
+//! | CreateAcls | a change of fingerprints | it makes only that change, and has one result |
 //! | AlterShareGroupOffsets | empty | it only subscribes the group to the topics |
 //! | DescribeShareGroupOffsets | [`Wanted`] | the partitions' leader answers with [`Snapshots`] |
 //! | ShareAcknowledge | a list of [`Import`] | it only replaces those queues |

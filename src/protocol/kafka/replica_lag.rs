@@ -20,7 +20,7 @@ pub struct ReplicaLag {
 }
 
 impl ReplicaLag {
-    /// How long the replica needs to catch up. `None` unless it is known to gain.
+    /// How long the replica needs to catch up. `None` unless it is known to get closer.
     pub fn time_left(self) -> Option<Duration> {
         let rate = u64::try_from(self.catch_up_per_second?).ok().filter(|rate| *rate > 0)?;
         Some(Duration::from_secs(self.bytes.div_ceil(rate)))
@@ -54,7 +54,7 @@ pub struct NodeLag {
     pub is_catching_up: bool,
     /// Whether one of the replicas loses ground.
     pub loses_ground: bool,
-    /// The longest time that a replica needs. `None` unless all that are catching up gain.
+    /// The longest time that a replica needs. `None` unless all that are catching up get closer.
     pub time_left: Option<Duration>,
 }
 

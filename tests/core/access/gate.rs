@@ -29,7 +29,7 @@ fn peer_frame(serial: u32, request: &Request) -> Vec<u8> {
     frame
 }
 
-/// Whether the node does what is asked. It must refuse a hello or a visit with a sentence.
+/// Whether the node does what is asked. It must refuse a hello or an admin call with a sentence.
 #[track_caller]
 fn takes(node: &mut Node, client: ConnectionId, serial: u32, request: &Request) -> bool {
     node.send(client, &peer_frame(serial, request));

@@ -19,7 +19,7 @@ const TARGET: RaftGroupId = RaftGroupId(2);
 /// A cluster whose partition has a long history in the bucket, and little of it on the disks.
 fn with_history(layout: Layout, level: FeatureLevel) -> Cluster {
     let mut cluster = layout.start_with(|config| {
-        // A segment must have room for an excerpt.
+        // A segment must have room for a copied range.
         (config.segment_bytes, config.journal_bytes, config.journal_cache_bytes) =
             (MIB, 0, 16 << 10);
         config.memory.packs = PackSizes { pack: 512 << 10, ..SIZES };
@@ -259,7 +259,7 @@ fn the_packs_of_a_copy_go_if_its_move_is_cancelled_or_its_topic_is_deleted() {
 
 #[test]
 fn trap_a_bucket_that_fails_during_the_copy_loses_nothing_and_the_old_packs_stay_until_the_end() {
-    // A segment must have room for an excerpt.
+    // A segment must have room for a copied range.
     let cluster = &mut start(1, |config| (config.groups, config.segment_bytes) = (2, 1 << 20));
     create(cluster, "t", 1, &[TIERED, BRIEF]);
     fill(cluster, T, 0..900);

@@ -1,4 +1,5 @@
-//! Tests that logs and journals don't grow with time alone, and upkeep that takes many steps.
+//! Tests that logs and journals don't grow with time alone, and maintenance that takes many time
+//! slices.
 
 use hutong_core::shard::log::{Log, checkpoint};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};

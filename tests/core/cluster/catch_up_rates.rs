@@ -1,4 +1,4 @@
-//! Tests that a follower which is behind gains, unless its own disk is too slow.
+//! Tests that a follower which is behind catches up, unless its own disk is too slow.
 
 use crate::cluster::{Roles, with_roles};
 use hutong_core::shard::boundary::disk_user::DiskUser;

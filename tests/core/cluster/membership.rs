@@ -44,7 +44,7 @@ fn what_only_a_dead_node_has_is_not_taken_for_moved() {
     assert_eq!(cluster.groups_of(dead), 0);
     cluster.change(0, Change::Forget { node }).expect("it is forgotten");
     create_single(&mut cluster, 0, "another", 2);
-    // A start doesn't wait for a group that was given up.
+    // A start doesn't wait for a group that was discarded.
     cluster.kill(0);
     cluster.restart(0);
     cluster.run_ms(4000);

@@ -173,7 +173,7 @@ fn a_leader_that_has_missed_a_promotion_deletes_nothing_for_the_mirror() {
         let call = send(cluster, bytes, 1000);
         assert_eq!(code(cluster, call), ErrorCode::NONE);
     }
-    // The node's last evidence covers all records, but is older than the promotion.
+    // The node's last barrier proof covers all records, but is older than the promotion.
     cluster.run_coarsely_ms(11_000);
     cluster.cut_off(2, true);
     cluster.set(Some("t"), MIRROR_SOURCE, "").unwrap();

@@ -21,7 +21,8 @@ fn first_offset(cluster: &mut Cluster, partition: i32) -> i64 {
 fn assert_old_setting_deletes_nothing(settings: &[(&str, &str)], keeps_all: &str) {
     let mut cluster = Cluster::start(3);
     let partition = lone_partition_on(&mut cluster, 2, settings);
-    // The last evidence covers this record. Only newer records or a later time could remove it.
+    // The last barrier proof covers this record. Only newer records or a later time could remove
+    // it.
     assert!(takes_record(&mut cluster, 2, partition));
     cluster.run_coarsely_ms(11_000);
     cluster.cut_off(2, true);

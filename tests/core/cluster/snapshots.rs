@@ -504,7 +504,7 @@ fn a_node_that_was_cut_off_gets_a_snapshot_while_it_serves() {
 fn offers_to_a_node_whose_disk_hangs_are_logged_once() {
     let (mut cluster, leader) = while_one_misses_all(3, |cluster| {
         cluster.cut_off(0, true);
-        // The node can't give up its journal before this write is done.
+        // The node can't discard its journal before this write is done.
         cluster.stall_disk(0, true);
         assert_eq!(cluster.produce(0, "t", 2), Outcome::At(20));
     });

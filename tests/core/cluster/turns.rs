@@ -33,7 +33,7 @@ fn nodes_at_rest_write_to_each_other_once_in_a_tick() {
             cluster.carry_out(0, output);
         }
     }
-    // News and clocks need a few writes of their own.
+    // Gossip and clocks need a few writes of their own.
     assert!((2 * TICKS..2 * TICKS + TICKS / 2).contains(&writes), "{writes}");
     assert_eq!(terms(&cluster), before, "no leader has lost its majority");
 }

@@ -52,7 +52,7 @@ fn holders(cluster: &mut Cluster) -> Vec<RaftGroupId> {
     [TARGET, SOURCE].into_iter().filter(holds).collect()
 }
 
-/// Begins a move that can't be sealed, since node 0 is down. Its copy gets all records.
+/// Begins a move whose source can't be fenced, since node 0 is down. Its copy gets all records.
 fn begin_waiting(cluster: &mut Cluster) {
     cluster.kill(0);
     cluster.run_ms(5000);

@@ -73,7 +73,7 @@ pub(crate) fn cancel(cluster: &mut Cluster, (topic, number): Partition) -> Error
     reassign(cluster, topic, asked.with_replicas(None)).0
 }
 
-/// Waits until no running node has a move, a seal, or a partition that was deleted.
+/// Waits until no running node has a move, a fence, or a partition that was deleted.
 #[track_caller]
 pub(crate) fn wait_for_end(cluster: &mut Cluster) {
     cluster.until(PATIENCE_MS, |cluster| {

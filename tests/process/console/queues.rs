@@ -1,4 +1,4 @@
-//! Tests the commands for queues, and what the metrics and the page say about them.
+//! Tests the commands for queues, and what the metrics and the web UI say about them.
 
 use serde_json::{Value, json};
 

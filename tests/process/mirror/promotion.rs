@@ -159,7 +159,7 @@ fn a_right_is_copied_once_and_only_while_there_are_copies() {
     run(&west, "acl enable");
     change(&west, "allow", "fired");
     sites.copy("");
-    // Quotas come after the ACLs and their receipts.
+    // Quotas come after the ACLs and their fingerprints.
     run(&east, "quota set --for-user ann --producer-byte-rate 7MiB");
     let mirror = sites.start("");
     wait_until("all is copied", LONG_PATIENCE, || run(&west, "quota list").contains("7 MiB"));

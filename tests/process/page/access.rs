@@ -1,4 +1,4 @@
-//! Tests that the page gives a visitor what a client would get, and no more.
+//! Tests that the web UI gives a visitor what a client would get, and no more.
 
 use std::fs;
 use std::net::SocketAddr;

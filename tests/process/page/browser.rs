@@ -1,4 +1,4 @@
-//! Asks the page as its scripts do.
+//! Asks the web UI as its scripts do.
 
 use std::process::Command;
 

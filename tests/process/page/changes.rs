@@ -1,4 +1,4 @@
-//! Tests who can change what through the page, and the page's TLS.
+//! Tests who can change what through the web UI, and the web UI's TLS.
 
 use std::fs;
 use std::io::{Read, Write};

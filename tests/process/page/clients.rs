@@ -1,4 +1,4 @@
-//! Tests the list of clients in the commands and the page, and that neither names a hidden topic.
+//! Tests the list of clients in the commands and the web UI, and that neither names a hidden topic.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! Tests what the page and the commands tell of jobs, and how they send dead letters back.
+//! Tests what the web UI and the commands tell of jobs, and how they send dead letters back.
 
 use serde_json::{Value, json};
 
@@ -27,7 +27,7 @@ fn values(rows: &Value) -> Value {
     column(&column(rows, "record"), "value")
 }
 
-/// Asks the page to send letters of group `g` back. Returns how many it has sent.
+/// Asks the web UI to send letters of group `g` back. Returns how many it has sent.
 fn resend(browser: &Browser, letters: &Value) -> Value {
     let mut form = form_urlencoded::Serializer::new(String::new());
     let form = form.append_pair("group", "g").append_pair("letters", &letters.to_string()).finish();

@@ -1,4 +1,4 @@
-//! Tests that the page, the commands and the metrics count the same lag.
+//! Tests that the web UI, the commands and the metrics count the same lag.
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use serde_json::{Value, json};

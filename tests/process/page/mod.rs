@@ -1,4 +1,4 @@
-//! Tests the page at its HTTP boundary. `tests/browser` tests what a browser makes of it.
+//! Tests the web UI at its HTTP boundary. `tests/browser` tests what a browser makes of it.
 
 mod access;
 pub mod browser;

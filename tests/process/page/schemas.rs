@@ -1,4 +1,4 @@
-//! Tests the page with the built-in registry: decoded records, subjects, and *Send record*.
+//! Tests the web UI with the built-in registry: decoded records, subjects, and *Send record*.
 
 use std::fs;
 
@@ -96,7 +96,7 @@ fn all_formats_are_decoded_and_searched_with_ids_in_fields_or_headers() {
     }
     crate::console::produce(&broker.address(), "t --json", lines);
 
-    // The page needs no port of the registry.
+    // The web UI needs no port of the registry.
     broker.stop_cleanly();
     broker.restart_with_flags(&with_page(""));
     let browser = Browser::at(&broker);
@@ -309,7 +309,7 @@ fn a_visitor_only_sees_the_subjects_of_topics_that_they_may_describe() {
     let refused = told(&record(&bob, "open", 1)["value"]);
     assert!(!refused.contains("hidden") && !refused.contains("secret"), "{refused}");
 
-    // At an external registry, the page has the rights of `admin`.
+    // At an external registry, the web UI has the rights of `admin`.
     let external = format!("{flags} --page-schema-registry http://admin:pw@{}", registry.address);
     broker.stop_cleanly();
     broker.restart_with_flags(&with_page(&external));

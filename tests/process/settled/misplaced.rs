@@ -95,7 +95,8 @@ fn a_node_refuses_the_segments_checkpoints_and_folders_of_others() {
     assert_refused(&mut node, "group 0: segment 0 belongs to group 1");
     swap();
 
-    // A spare of another group is reused like any other, and its old entries count for nothing.
+    // A recycled segment of another group is reused like any other, and its old entries count for
+    // nothing.
     copy(&segment_path(&dir, 0, 1), &own.join(format!("spare-{:020}.journal", 1)));
     let last = *segments(&dir, 1).last().unwrap();
     node.restart();

@@ -1,4 +1,4 @@
-//! Tests what the commands, the metrics and the page make of transactions.
+//! Tests what the commands, the metrics and the web UI make of transactions.
 
 use rdkafka::consumer::Consumer;
 use rdkafka::producer::Producer;

@@ -1,4 +1,4 @@
-//! Finds and ends all processes of an `--exec` command, which are called its *family*.
+//! Finds and ends all processes of an `--exec` command: its process tree.
 //!
 //! A process group isn't enough: `timeout` and shells with job control make their own, and a daemon
 //! even has its own session. So each command gets a *mark*, a unique number in its environment. A

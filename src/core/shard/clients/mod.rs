@@ -38,7 +38,7 @@
 //! - `admin/share_offsets`: alters and deletes the offsets of share groups
 //! - `admin/reassignments`: AlterPartitionReassignments and ListPartitionReassignments
 //! - `admin/elections`: ElectLeaders
-//! - `consumer_groups/find`: FindCoordinator: which broker coordinates a consumer group
+//! - `consumer_groups/find`: tells a client which broker coordinates a consumer group
 //! - `consumer_groups/classic`, `consumer_groups/consumer`: the requests of the classic protocol
 //!   and of the new one
 //! - `consumer_groups/offsets`, `consumer_groups/fetch`: the requests about committed offsets, and

@@ -26,7 +26,7 @@
 //! - `first_settings`: puts the settings that the node was started with into the catalog
 //! - `handlers`: which parts of the shard each kind of work may change
 //! - `nodes`: handles the messages of other nodes, and sends them Raft's messages
-//! - `gossip`: the gossip between nodes about their clocks, catalogs, links and replicas
+//! - `gossip`: tells the other nodes about this one's clock, catalog, links and replicas
 //! - `stepping_back`: disconnects clients while this node's catalog is out of date
 //! - `groups`: one Raft group's part of the turn: append, replicate, apply, respond
 //! - `cache`: keeps the journal cache within its memory limit
@@ -36,7 +36,7 @@
 //!   these features that needs the whole shard
 //! - `bucket`: handles the results of requests to the bucket, and changes of the bucket's state
 //! - `schemas`: the requests by which the schema registry reads its topic, and appends to it
-//! - `maintenance`: maintenance: time-outs, retention, checkpoints and new segments
+//! - `maintenance`: time-outs, retention, checkpoints and new segments
 //! - `trash`: purges deleted topics when their time in the trash is over, or space is needed
 //! - `read_barrier`: drives the read barrier that each deletion of records must pass
 //! - `time_slices`: splits long maintenance into time slices, over many turns

@@ -48,7 +48,7 @@ const AMPLE_SEGMENTS: u64 = 8;
 pub struct DenseFiles {
     data_dir: PathBuf,
     ring: Ring,
-    /// The dense files that are being written, at most one for each lane of jobs.
+    /// The dense files that are being written, at most one for each job slot.
     begun: FxHashMap<(RaftGroupId, DenseId), Begun>,
     /// Direct reads and writes need aligned memory.
     piece: AlignedMemory,
@@ -229,7 +229,8 @@ impl DenseFiles {
     fn name(&mut self, group: RaftGroupId, file: DenseId) -> io::Result<()> {
         let mut begun = self.begun.remove(&(group, file)).ok_or(io::ErrorKind::NotFound)?;
         begun.await_writes()?;
-        // If the dense file was written over a spare segment, the rest of that segment is cut off.
+        // If the dense file was written over a recycled segment, the rest of that segment is cut
+        // off.
         begun.file.set_len(begun.bytes)?;
         begun.file.sync_data()?;
         fs::rename(self.half_made(group, file), dense_path(&self.data_dir, group, file))?;
@@ -304,8 +305,8 @@ impl Storage for DenseFiles {
         self.free_if_short_of(bytes);
         let room = disk_room::make_for_dense(&self.data_dir, self.ring, bytes, frees_space);
         let leaves = room.map_err(fail)?;
-        // On a nearly full disk, spare segments are left alone, so that their space stays available
-        // to journals.
+        // On a nearly full disk, recycled segments are left alone, so that their space stays
+        // available to journals.
         let may_take_recycled = bytes >= self.ring.segment_bytes / 2
             && disk_room::free_bytes(&self.data_dir) > 2 * self.ring.segment_bytes
             && take_surplus(&self.data_dir, self.ring, group, &path);

@@ -67,7 +67,7 @@ pub enum Lie {
     ForgetsDenseFile,
     /// A block of a kept segment lists the run of another partition.
     KeepsWrongRun,
-    /// A kept segment becomes a spare when it leaves the journal, and is overwritten.
+    /// A kept segment is recycled when it leaves the journal, and is overwritten.
     ReusesKeptSegment,
     /// Erasing a range of a file also overwrites the disk block in front of that range.
     ErasesNeighbour,
@@ -186,19 +186,20 @@ pub enum Lie {
     StopsAtDamage,
     /// Damage to a journal entry also loses the intact entry after it.
     LosesNeighbour,
-    /// An excerpt of a moving partition loses its first batch.
+    /// A copied range of a moving partition loses its first batch.
     MovesTooLittle,
-    /// The image of a moving partition has no producers.
+    /// The state snapshot of a moving partition has no producers.
     MovesWithoutProducers,
-    /// The image of a moving partition has no queues.
+    /// The state snapshot of a moving partition has no queues.
     MovesWithoutQueues,
-    /// An excerpt of a moving partition loses the markers of aborted transactions.
+    /// A copied range of a moving partition loses the markers of aborted transactions.
     MovesWithoutAborts,
-    /// An excerpt of a moving partition loses its tombstones, as if the source had dropped them.
+    /// A copied range of a moving partition loses its tombstones, as if the source had dropped
+    /// them.
     MovesWithoutTombstones,
     /// The source is told of an adoption that the target's journal doesn't have.
     AdoptsEarly,
-    /// The source of a move loses its seal, and the others hear that the move has finished.
+    /// The source of a move loses its fence, and the others hear that the move has finished.
     LosesSeal,
     /// The source of a move hears that it was cancelled, and the others that it has finished.
     CancelsAtSourceAlone,

@@ -52,7 +52,7 @@ pub fn falsified(lie: Lie, message: &ShardMessage, to: &Receiver<'_>) -> Option<
     Some(message)
 }
 
-/// The answer that a source gets to an image, which then never reaches the group `to`.
+/// The answer that a source gets to a state snapshot, which then never reaches the group `to`.
 pub fn early_adoption(lie: Lie, to: RaftGroupId, message: &Bytes) -> Option<ShardMessage> {
     let sent = Envelope::decode(message).ok().filter(|_| lie == Lie::AdoptsEarly)?;
     let Body::Offers { offer: Offer::StateSnapshot(part), .. } = &sent.body else { return None };

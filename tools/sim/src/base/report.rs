@@ -244,7 +244,7 @@ counts! {
     MoveCounts {
         finished: "moves finished",
         cancelled: "cancelled",
-        /// How often a sealed partition was reopened for another attempt.
+        /// How often a fenced partition was reopened for another attempt.
         reopened: "reopened",
         copied_ranges: "excerpts",
         gaps: "offsets left out of copies",

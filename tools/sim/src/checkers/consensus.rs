@@ -227,7 +227,7 @@ impl Consensus {
     }
 
     /// A node removes a part of a journal. Either nobody needs it any more, or the node discards
-    /// everything and is filled again.
+    /// everything and installs a snapshot.
     pub fn removed(&mut self, node: usize, group: RaftGroupId, positions: Range<u64>) {
         let Some(written) = self.written.get_mut(&(node, group.0)) else { return };
         for entry in written {
@@ -321,7 +321,7 @@ impl Consensus {
             }
             let applied = group.log.applied();
             let flush = group.log.progress().flush.0;
-            // A replica that is being filled has discarded its earlier data.
+            // A replica that is installing a snapshot has discarded its earlier data.
             let counts = if group.is_installing() { 0 } else { flush };
             let before = self.flushed.insert((node, id), counts).unwrap_or(0);
             if !group.is_installing() {

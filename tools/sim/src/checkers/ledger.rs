@@ -57,7 +57,7 @@ pub struct History {
     /// The offsets of each key's records, ascending. Those of a transaction come when it commits.
     keys: BTreeMap<u32, Vec<i64>>,
     pub log_start: i64,
-    /// Where a copy ended at its adoption, unless it has taken excerpts since.
+    /// Where a copy ended at its adoption, unless it has taken copied ranges since.
     pub adopted_until: Option<i64>,
     /// The offsets of each producer id's open transaction.
     open: BTreeMap<i64, Vec<i64>>,

@@ -2,7 +2,7 @@
 //!
 //! - The committed records are the beginning of that log, at the same offsets. `manifests` and
 //!   `compaction` compare each member's files with them.
-//! - An excerpt is committed when it is acknowledged.
+//! - A copied range is committed when it is acknowledged.
 //! - No producer's record comes before the promotion, and no mirrored one behind a producer's.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use crate::kafka::{Record, Role};
 #[derive(Debug, Default)]
 pub struct Source {
     pub partition: Option<PartitionId>,
-    /// Each excerpt and its end, by its `from`.
+    /// Each copied range and its end, by its `from`.
     pub copied_ranges: BTreeMap<i64, (Bytes, i64)>,
     pub records: BTreeMap<i64, Record>,
     pub acknowledged_end: i64,

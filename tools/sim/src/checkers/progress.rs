@@ -56,7 +56,7 @@ impl ProgressCheck {
         Ok(())
     }
 
-    /// Notes that a replica is being filled from a snapshot, during which it isn't checked.
+    /// Notes that a replica is installing a snapshot, during which it isn't checked.
     /// Afterwards it is at least as far as before, but its journal begins where the leader's did,
     /// which may be earlier.
     fn fills(&mut self, node: usize, id: RaftGroupId) {

@@ -96,7 +96,7 @@ impl Checker<'_> {
     /// Whether a partition must accept records now. With more than three nodes, a majority of its
     /// Raft group may be cut off from the majority of group 0, and so can't get a new catalog. Such
     /// a replica only has to accept records if it already serves, knows the topic, and has heard
-    /// of no newer catalog. A partition that is sealed for its move waits for the catalog.
+    /// of no newer catalog. A partition that is fenced for its move waits for the catalog.
     pub fn owes_progress(&self, partition: &PartitionId) -> bool {
         let consensus = &self.checks.consensus;
         let Some(group) = consensus.group_of(partition) else { return false };
@@ -107,7 +107,7 @@ impl Checker<'_> {
             let has_catalog = host.is_ready()
                 && host.running().all(|running| knows(running.shard.catalog()))
                 && host.catalog_version() == self.newest_catalog_near(node)
-                // News also comes over a link that works in one direction, or has failed since.
+                // Gossip also comes over a link that works in one direction, or has failed since.
                 && host.node.as_ref().is_some_and(|it| it.heard_catalog <= host.catalog_version())
                 && !host.held(RaftGroupId(group)).is_some_and(is_fenced);
             self.reaches_majority(node, RaftGroupId(group))

@@ -61,7 +61,7 @@ impl Owner {
     }
 }
 
-/// Adds an excerpt with gaps between its batches, within them and behind them.
+/// Adds a copied range with gaps between its batches, within them and behind them.
 fn make_up(world: &mut World) -> Result<(), String> {
     let (timestamp, is_large) = (world.timestamp(0), world.plan.settling.has_large_runs);
     let (source, random) = (&mut world.checks.mirror, &mut world.random);
@@ -138,7 +138,7 @@ impl Behaviour for Owner {
 pub struct Mirror {
     /// Where it takes the copy to end.
     end: Option<i64>,
-    /// The ends of the excerpts that are under way.
+    /// The ends of the copied ranges that are under way.
     sent: VecDeque<i64>,
 }
 

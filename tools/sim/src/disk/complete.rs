@@ -207,7 +207,7 @@ impl Disk {
         if files.recycled_segments.len() < RECYCLED_SEGMENTS_MAX && !files.is_erasing {
             files.recycled_segments.push_back((segment.0, file));
         }
-        // Spares count as room, too.
+        // Recycled segments count as room, too.
         self.dense.reserve += self.segment_bytes;
     }
 }

@@ -73,7 +73,7 @@ struct Files {
     segments: BTreeMap<u64, Segment>,
     /// Removed segments with their former numbers.
     recycled_segments: VecDeque<(u64, Segment)>,
-    /// Whether removed segment files are deleted at once, instead of being kept as spares for
+    /// Whether removed segment files are deleted at once, instead of being kept for
     /// reuse.
     is_erasing: bool,
     vote: Vec<u8>,

@@ -37,7 +37,7 @@ impl World {
         }
     }
 
-    /// Whether a replica lacks entries that another one may trim. It gives up its journal for a
+    /// Whether a replica lacks entries that another one may trim. It discards its journal for a
     /// snapshot then, which counts as a failure, too.
     fn may_need_a_snapshot(&self) -> bool {
         let segment = |at: Position| at.0 / self.plan.segment_bytes;

@@ -184,7 +184,7 @@ pub enum Reply {
     /// An error code, or the member's id and epoch. `owns` has the partitions that it should own,
     /// if the coordinator sent them.
     Beaten { code: ErrorCode, member: String, epoch: i32, owns: Option<Vec<PartitionId>> },
-    /// The error code of a heartbeat, a commit, an OffsetFetch, a LeaveGroup, an excerpt, or a
+    /// The error code of a heartbeat, a commit, an OffsetFetch, a LeaveGroup, a copied range, or a
     /// change of policy.
     Told { code: ErrorCode },
     /// The records that a consumer of a share group has got, unless it must connect again.

@@ -1,7 +1,7 @@
 //! A consumer's side of a fetch session (KIP-227).
 //!
 //! The partitions that a response leaves out are filled in with the offsets that were told last. So
-//! all checks of a full response also find news that the node has kept back.
+//! all checks of a full response also find changes that the node has kept back.
 
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};

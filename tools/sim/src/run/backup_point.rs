@@ -170,7 +170,7 @@ impl Cutting<'_> {
         }
     }
 
-    /// The offset behind the last record of each partition. A sealed partition may have markers
+    /// The offset behind the last record of each partition. A fenced partition may have markers
     /// that its copy never gets, so markers don't count.
     fn committed_ends(&self) -> BTreeMap<FirstKey, Offset> {
         let consensus = &self.run.world.checks.consensus;

@@ -14,7 +14,7 @@ use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Time;
 
-/// After this many consecutive turns without an input, a shard counts as never resting.
+/// After this many consecutive turns without an input, a shard counts as never idle.
 const RESTLESS_TURNS: u64 = 10_000;
 
 impl Run {

@@ -59,7 +59,7 @@ fn in_state(layout: &Layout, state: NodeState) -> Vec<NodeId> {
     nodes.map(|(id, _)| *id).collect()
 }
 
-/// All groups except those that were given up.
+/// All groups except those that were discarded.
 fn groups_in(layout: &Layout) -> impl Iterator<Item = RaftGroupId> {
     let groups = (0..layout.groups.len() as u32).map(RaftGroupId);
     groups.filter(|group| !layout.is_given_up(*group))

@@ -98,7 +98,7 @@ pub struct World {
     pub operations: Operations,
     /// The releases of the nodes, and the cluster's level.
     pub releases: Releases,
-    /// The replica that has lost files, and isn't filled again yet.
+    /// The replica that has lost files, and hasn't installed a snapshot yet.
     pub lost: Option<(usize, RaftGroupId)>,
     bucket: Bucket,
     pub schemas: schemas::SchemaThreads,

@@ -224,7 +224,7 @@ fn seeds_pass_with_maintenance_in_small_time_slices() {
 #[test]
 fn seeds_with_a_mirror_pass_and_promote_its_topic() {
     let options = Options { mirror: true, ..nodes(3) };
-    // In the second seed, a mirror's deletion gets no evidence before its deadline.
+    // In the second seed, a mirror's deletion gets no barrier proof before its deadline.
     pass_and_count(options, &[5, 510_436], 40, |report| report.mirror.named());
     all_pass(options, fresh(1));
 }

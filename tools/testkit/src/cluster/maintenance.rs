@@ -61,18 +61,18 @@ impl Cluster {
         self.nodes[node].disk.rot(SegmentId(segment), at, 1);
     }
 
-    /// Whether a node's disk has a marker that its group is being filled.
+    /// Whether a node's disk has the in-progress file of a snapshot for its group.
     pub fn is_marked(&self, node: usize) -> bool {
         self.nodes[node].disk.checkpoint.as_ref().is_some_and(|file| file.starts_with(b"HTFM"))
     }
 
-    /// Marks the journal of a stopped node as given up, so that it needs a snapshot.
+    /// Marks the journal of a stopped node as discarded, so that it needs a snapshot.
     pub fn discard_journal(&mut self, node: usize) {
         self.nodes[node].disk.checkpoint = Some(in_progress_file(RaftGroupId(0), None));
     }
 
-    /// Shortens a marker to the form of earlier releases. They didn't store what was given up, but
-    /// only that the group is being filled.
+    /// Shortens an in-progress file to the form of earlier releases. They didn't store what was
+    /// discarded, but only that the group is installing a snapshot.
     pub fn forget_what_was_discarded(&mut self, node: usize) {
         let in_progress_file = self.nodes[node].disk.checkpoint.as_mut().expect("it is marked");
         in_progress_file.truncate(12);

@@ -104,7 +104,7 @@ pub struct Cluster {
     sent: BTreeMap<(usize, usize), Sent>,
     /// The number of connections that nodes have accepted.
     accepted: u64,
-    /// The connections of clients and visitors.
+    /// The connections of Kafka clients and admin clients.
     pub sockets: BTreeMap<ConnectionId, Socket>,
     /// The client id of requests. The ids of classic members begin with it.
     pub client_id: &'static str,

@@ -1,4 +1,4 @@
-//! The connections between the nodes, and those of clients and visitors.
+//! The connections between the nodes, and those of Kafka clients and admin clients.
 
 use std::collections::VecDeque;
 
@@ -23,7 +23,7 @@ pub struct Sent {
     pub writes: u64,
 }
 
-/// The connection of a client or a visitor.
+/// The connection of a Kafka client or an admin client.
 #[derive(Default)]
 pub struct Socket {
     pub(super) node: usize,
@@ -58,7 +58,7 @@ impl Cluster {
         self.admin_call(node, &AdminCall::Change(change))
     }
 
-    /// Sends a visitor's request to a node, as tools do.
+    /// Sends an admin call to a node, as tools do.
     pub fn admin_call(&mut self, node: usize, call: &AdminCall) -> Result<(), String> {
         let connection = self.new_connection(node);
         self.admin_call_on(connection, call)

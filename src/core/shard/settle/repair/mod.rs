@@ -3,7 +3,7 @@
 //! - `damage`: marks a damaged block or file in the manifest, for any reader that finds one
 //! - `scrub`: searches the dense files for damage
 //! - `pull`: fetches missing records from another member
-//! - `session`: a repair session: the requests to one member, and the records that it has sent
+//! - `session`: the requests of a repair to one member, and the records that it has sent
 //! - `damaged_blocks`: salvages the intact batches of damaged blocks
 //! - `refetch`: frees space for a snapshot that doesn't fit on the disk
 //! - `give`: answers the questions of a member that lacks records

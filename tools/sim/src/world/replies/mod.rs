@@ -35,7 +35,7 @@ const FULL_AFTERMATH_ELSEWHERE: u64 = 9 * SECOND;
 /// How long a node acts on another node's report of a full disk after it has read that report.
 const REPORT_AFTERMATH: u64 = 5 * SECOND;
 
-/// How long a fetch may wait for a lead check, with an allowance for a slow clock.
+/// How long a fetch may wait for a read index check, with an allowance for a slow clock.
 const READ_INDEX_CHECK_WAIT: u64 = 1100 * MS;
 
 impl World {
