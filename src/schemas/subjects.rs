@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use hutong_client::cluster::Cluster;
 use hutong_client::settings::value_of;
-use hutong_client::topic::settings::settings_without_defaults;
+use hutong_client::topic::settings::{Settings, settings_without_defaults};
 use hutong_protocol::model::schemas::{KEY_SUBJECT, VALUE_SUBJECT};
 use hutong_schema::registry::subject;
 use hutong_schema::wire::Part;
@@ -23,12 +23,16 @@ impl Subjects {
 
     /// A topic that is missing, or whose settings the login may not see, has the usual ones.
     pub fn of(cluster: &mut Cluster, topic: &str) -> Result<Subjects> {
-        let told = settings_without_defaults(cluster, &[topic.to_owned()])?;
-        let all = told.into_values().flatten().next().unwrap_or_default();
-        let set = |name| value_of(&all, name).filter(|set| !set.is_empty()).map(str::to_owned);
+        Ok(Subjects::in_settings(topic, &settings_without_defaults(cluster, &[topic.to_owned()])?))
+    }
+
+    /// Like [`Subjects::of`], with settings that were read before.
+    pub fn in_settings(topic: &str, settings: &Settings) -> Subjects {
         let Subjects { key, value } = Subjects::usual(topic);
+        let Some(Some(all)) = settings.get(topic) else { return Subjects { key, value } };
+        let set = |name| value_of(all, name).filter(|set| !set.is_empty()).map(str::to_owned);
         let (key, value) = (set(KEY_SUBJECT).unwrap_or(key), set(VALUE_SUBJECT).unwrap_or(value));
-        Ok(Subjects { key, value })
+        Subjects { key, value }
     }
 
     /// The subject of keys, or that of values.

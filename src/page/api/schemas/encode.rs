@@ -49,7 +49,7 @@ pub fn entry(visitor: &mut Visitor<'_>, form: &Form, entry: &mut Entry<()>) -> R
 
 fn chosen(visitor: &mut Visitor<'_>, form: &Form, part: Part) -> Result<Expected> {
     let choice = match form.text(&format!("{}Schema", part.word())) {
-        "" => return Ok(expected(visitor, form, part, true)),
+        "" => return Ok(expected(visitor, form, part)),
         PLAIN => return Ok(Expected::Nothing),
         choice => choice.split_once(':'),
     };

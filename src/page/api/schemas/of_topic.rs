@@ -16,6 +16,8 @@ use crate::page::limits::{WEB_UI_RANGES_MAX, WEB_UI_SAMPLE_OFFSETS};
 use crate::page::problem::{Problem, Result};
 use crate::schemas::{Subjects, Version, Which, field_of, name_in_words, named_in};
 use hutong_client::topic::offsets::offsets;
+use hutong_client::topic::settings::settings_without_defaults;
+use hutong_protocol::limits::RIGHTS_NAMES_MAX;
 use hutong_protocol::security::acl::Operation;
 use hutong_schema::wire::{Name, Part};
 
@@ -33,10 +35,15 @@ pub fn schemas(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     visitor.topic(form)?;
     visitor.check_majority()?;
     let (mut answer, is_thorough) = (json!({}), !form.text("thorough").is_empty());
+    let subjects = subjects_to_look_up(visitor, form);
     for part in Part::BOTH {
-        answer[part.word()] = match expected(visitor, form, part, is_thorough) {
-            Expected::Nothing | Expected::Doubt(_) => Value::Null,
-            Expected::Schema(Version { subject, version, document, .. }) => {
+        let found = match &subjects {
+            Ok(subjects) => find(visitor, form, subjects.as_ref(), part, is_thorough).ok(),
+            Err(_) => None,
+        };
+        answer[part.word()] = match found {
+            None | Some(Expected::Nothing | Expected::Doubt(_)) => Value::Null,
+            Some(Expected::Schema(Version { subject, version, document, .. })) => {
                 let format = document.format.words();
                 json!({ "subject": subject, "version": version, "format": format })
             }
@@ -45,26 +52,38 @@ pub fn schemas(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     Ok(answer)
 }
 
-/// The schema of one part of the records in the form's topic.
-pub fn expected(visitor: &mut Visitor<'_>, form: &Form, part: Part, is_thorough: bool) -> Expected {
-    find(visitor, form, part, is_thorough).unwrap_or_else(|problem| {
+/// The schema of one part of the records in the form's topic. The search is thorough.
+pub fn expected(visitor: &mut Visitor<'_>, form: &Form, part: Part) -> Expected {
+    let found = subjects_to_look_up(visitor, form)
+        .and_then(|subjects| find(visitor, form, subjects.as_ref(), part, true));
+    found.unwrap_or_else(|problem| {
         let (part, why) = (part.word(), problem.told().1);
         Expected::Doubt(format!("it is unknown whether the topic's {part}s have a schema: {why}"))
     })
 }
 
-fn find(visitor: &mut Visitor<'_>, form: &Form, part: Part, is_thorough: bool) -> Result<Expected> {
-    let (topic, has_registry) = (form.text("topic"), visitor.schemas.registry().is_some());
-    if !has_registry && !is_thorough {
-        return Ok(Expected::Nothing);
+/// The subjects of the form's topic, or `None` if there is no registry.
+fn subjects_to_look_up(visitor: &mut Visitor<'_>, form: &Form) -> Result<Option<Subjects>> {
+    if visitor.schemas.registry().is_none() {
+        return Ok(None);
     }
-    if has_registry {
-        let subjects = subjects(visitor, &[topic])?;
-        match readable::version(visitor, subjects[0].name(part), Which::Latest) {
+    Ok(subjects(visitor, &[form.text("topic")])?.pop())
+}
+
+fn find(
+    visitor: &mut Visitor<'_>,
+    form: &Form,
+    subjects: Option<&Subjects>,
+    part: Part,
+    is_thorough: bool,
+) -> Result<Expected> {
+    if let Some(subjects) = subjects {
+        match readable::version(visitor, subjects.name(part), Which::Latest) {
             Err(Problem::Missing(_)) => {}
             latest => return latest.map(Expected::Schema),
         }
     }
+    let topic = form.text("topic");
     if !is_thorough || !readable::rights(visitor, &[topic])?.on_name(0, Operation::Read) {
         return Ok(Expected::Nothing);
     }
@@ -77,14 +96,18 @@ fn find(visitor: &mut Visitor<'_>, form: &Form, part: Part, is_thorough: bool) -
 
 /// The subjects of each of these topics.
 pub fn subjects(visitor: &mut Visitor<'_>, topics: &[impl AsRef<str>]) -> Result<Vec<Subjects>> {
-    let of_topic = |topic: &str| {
+    let mut all = Vec::with_capacity(topics.len());
+    for some in topics.chunks(RIGHTS_NAMES_MAX) {
+        let names: Vec<&str> = some.iter().map(AsRef::as_ref).collect();
         // A refused request would write a line to the audit log.
-        Ok(match readable::rights(visitor, &[topic])?.on_name(0, Operation::DescribeConfigs) {
-            true => Subjects::of(&mut visitor.cluster, topic)?,
-            false => Subjects::usual(topic),
-        })
-    };
-    topics.iter().map(AsRef::as_ref).map(of_topic).collect()
+        let granted = readable::rights(visitor, &names)?;
+        let allowed =
+            (0..names.len()).filter(|index| granted.on_name(*index, Operation::DescribeConfigs));
+        let allowed = Vec::from_iter(allowed.map(|index| names[index].to_owned()));
+        let settings = settings_without_defaults(&mut visitor.cluster, &allowed)?;
+        all.extend(names.iter().map(|topic| Subjects::in_settings(topic, &settings)));
+    }
+    Ok(all)
 }
 
 /// The last schema that the newest records of a partition name. It is the fullest of the first
