@@ -19,6 +19,7 @@ use hutong_client::rights::on_topics;
 use hutong_node::backup::extract::Chosen;
 use hutong_node::backup::restore::Expired;
 use hutong_node::backup::stored::Stored;
+use hutong_node::backup::topics::StoredTopic;
 use hutong_protocol::model::schemas::{REGISTRY_MARK, SCHEMAS_TOPIC};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::acl::Operation;
@@ -160,10 +161,10 @@ pub fn retention(
     Ok(())
 }
 
-/// Warns if the records may name schemas by ids that mean others in this cluster.
-pub fn registry(stored: &Stored, target: &mut Cluster, topics: &[Chosen]) -> Result<()> {
-    let all = stored.topics()?;
-    let Some(theirs) = all.iter().find(|topic| topic.name == SCHEMAS_TOPIC) else { return Ok(()) };
+/// Warns if the records may name schemas by ids that mean others in this cluster. `all` are
+/// the backup's topics.
+pub fn registry(all: &[StoredTopic], target: &mut Cluster, topics: &[Chosen]) {
+    let Some(theirs) = all.iter().find(|topic| topic.name == SCHEMAS_TOPIC) else { return };
     // A login that may not see the topic can't compare, and is warned too.
     let ours = Leaders::find(target, SCHEMAS_TOPIC, false).ok().flatten().and_then(|own| own.id);
     let is_same = ours.is_some_and(|id| id.0 == theirs.id.into_bytes());
@@ -173,5 +174,4 @@ pub fn registry(stored: &Stored, target: &mut Cluster, topics: &[Chosen]) -> Res
              id are only decoded rightly with the backup's registry, or a copy of it"
         ));
     }
-    Ok(())
 }

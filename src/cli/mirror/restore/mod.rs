@@ -145,15 +145,16 @@ pub fn run(connect: &ConnectArgs, args: &RestoreArgs) -> Result<()> {
     let mut node = TemporaryNode::new()?;
     let stored = args.stored.open_preferring(begun, &node.files())?;
     let source_name = format!("{BACKUP}{}", identity(&stored));
+    let all = stored.topics()?;
     let extract = Extract {
-        topics: topics::choose(&stored, args, names)?,
+        topics: topics::choose(&stored, &all, args, names)?,
         settings: args.settings.iter().map(|it| (it.key.clone(), it.value.clone())).collect(),
         password: node.password.clone(),
     };
     let topics = &extract.topics;
     checks::names(topics, &present, &source_name)?;
     checks::acls(&stored, &mut target, args)?;
-    checks::registry(&stored, &mut target, topics)?;
+    checks::registry(&all, &mut target, topics);
     let is_open = |topic: &&Chosen| matches!(present.get(&topic.name), Some(Descent::Promoted(_)));
     checks::groups(&mut target, topics.iter().filter(|topic| !is_open(topic)), args)?;
     let bucket = args.bucket_for(topics)?;

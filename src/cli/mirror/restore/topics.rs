@@ -47,9 +47,14 @@ pub fn list(stored: &Stored, is_json: bool) -> Result<()> {
     )
 }
 
-/// Finds the topics that the options name, and gives them these names.
-pub fn choose(stored: &Stored, args: &RestoreArgs, new_names: Vec<String>) -> Result<Vec<Chosen>> {
-    let (all, backup) = (stored.topics()?, named(stored));
+/// Finds the topics that the options name among `all` of the backup, and gives them these names.
+pub fn choose(
+    stored: &Stored,
+    all: &[StoredTopic],
+    args: &RestoreArgs,
+    new_names: Vec<String>,
+) -> Result<Vec<Chosen>> {
+    let backup = named(stored);
     let mut chosen = Vec::new();
     for (old_name, name) in args.names.iter().zip(new_names) {
         let mut found = Vec::from_iter(all.iter().filter(|topic| topic.name == *old_name));
