@@ -13,6 +13,7 @@ use super::positions::AllEnds;
 use super::restore::BACKUP;
 use super::wait::{Hopeless, WaitArgs};
 use crate::cli::output::{human_count, or_dash, plural, print, table};
+use crate::cli::schema::adopt::is_adopted;
 use crate::cli::{complain, nearest};
 use hutong_client::cluster::{Cluster, metadata_request};
 use hutong_client::group::coordinator::retry_while;
@@ -26,7 +27,7 @@ use hutong_client::topic::metadata::name;
 use hutong_client::topic::offsets::{by_leader, offsets};
 use hutong_protocol::kafka::mirror::source_of;
 use hutong_protocol::model::MIRROR_SOURCE;
-use hutong_protocol::model::schemas::{KEY_CHECK, REGISTRY_MARK, SCHEMAS_TOPIC, VALUE_CHECK};
+use hutong_protocol::model::schemas::{KEY_CHECK, SCHEMAS_TOPIC, VALUE_CHECK};
 
 const MAY_BE_LOST: &str = "\
 The source's records from these ends on are lost, and new records will get their offsets.
@@ -224,7 +225,7 @@ fn promote(target: &mut Cluster, names: &[String], args: &PromoteArgs) -> Result
 fn note_on_schemas(target: &mut Cluster, names: &[String]) -> Result<Option<String>> {
     let settings = own(target, &Vec::from_iter(names.iter().map(|name| Of::Topic(name))))?;
     if let Some(of_schemas) = settings.get(SCHEMAS_TOPIC) {
-        let is_foreign = of_schemas.get(REGISTRY_MARK).is_none_or(|mark| mark != "true");
+        let is_foreign = !is_adopted(of_schemas);
         let note = "Hutong's registry takes no new schemas until 'hutong schema adopt'";
         return Ok(is_foreign.then(|| format!("topic {SCHEMAS_TOPIC} is promoted, but {note}")));
     }

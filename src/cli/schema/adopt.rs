@@ -1,5 +1,7 @@
 //! The `hutong schema adopt` command.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
@@ -28,6 +30,11 @@ pub struct AdoptArgs {
     execute: bool,
 }
 
+/// Whether a topic with these settings of its own belongs to the built-in registry.
+pub fn is_adopted(settings: &BTreeMap<String, String>) -> bool {
+    settings.get(REGISTRY_MARK).is_some_and(|mark| mark == "true")
+}
+
 /// Marks the topic as that of the built-in registry.
 pub fn run(cluster: &mut Cluster, args: &AdoptArgs) -> Result<()> {
     let (topic, failed) = (Of::Topic(SCHEMAS_TOPIC), || format!("can't adopt {SCHEMAS_TOPIC}"));
@@ -43,7 +50,7 @@ pub fn run(cluster: &mut Cluster, args: &AdoptArgs) -> Result<()> {
         "topic {SCHEMAS_TOPIC} is still a mirror's copy: stop the other registry, and run 'hutong \
          mirror promote --from SOURCE {SCHEMAS_TOPIC}' first"
     );
-    if settings.get(REGISTRY_MARK).is_some_and(|mark| mark == "true") {
+    if is_adopted(&settings) {
         return print(&format!("topic {SCHEMAS_TOPIC} belongs to Hutong's registry already\n"));
     }
     let changes = [(REGISTRY_MARK, Some("true")), ("cleanup.policy", Some("compact"))];

@@ -9,11 +9,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use ureq::http::Method;
 
+use super::end_with_verdict;
 use super::file::FileArgs;
 use super::names::{self, Named, is_no_subject};
-use crate::cli::FoundBad;
 use crate::cli::input_file;
-use crate::cli::output::{StdoutClosed, print_as};
+use crate::cli::output::print_as;
 use crate::cli::registry::Remote;
 use crate::schemas::{Failure, in_path};
 use hutong_protocol::model::text::printable;
@@ -84,12 +84,7 @@ pub fn run(remote: &Remote, args: &CheckArgs) -> Result<()> {
             format!("{} {words}\n{}", printable(&name), String::from_iter(lines))
         },
     );
-    match printed {
-        // The exit code must tell the verdict, also to `| head -1`.
-        Err(error) if !error.is::<StdoutClosed>() => Err(error),
-        _ if is_compatible => Ok(()),
-        _ => Err(FoundBad.into()),
-    }
+    end_with_verdict(printed, !is_compatible)
 }
 
 /// Asks the registry about all versions that the subject's level names. One that can only compare

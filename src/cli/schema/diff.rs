@@ -5,12 +5,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::Args;
 
+use super::end_with_verdict;
 use super::file::FileArgs;
 use super::names::{self, Named};
 use super::show::{print_text, references};
-use crate::cli::FoundBad;
 use crate::cli::input_file;
-use crate::cli::output::StdoutClosed;
 use crate::schemas::{Document, Registry, Version, Which, diff};
 use hutong_protocol::model::text::printable;
 use hutong_schema::{Difference, Policy, Schema};
@@ -99,11 +98,8 @@ pub fn run(registry: Registry<'_>, args: &DiffArgs) -> Result<()> {
     let policy = registry.compatibility(Some(&args.subject)).map(|found| found.policy);
     let policy = policy.unwrap_or_default();
     let verdicts = new.reads(&old, policy) + &old.reads(&new, policy);
-    match print_text(&format!("--- {}\n+++ {}\n{lines}\n{verdicts}", old.title, new.title)) {
-        Err(error) if !error.is::<StdoutClosed>() => Err(error),
-        _ if args.exit_code => Err(FoundBad.into()),
-        _ => Ok(()),
-    }
+    let text = format!("--- {}\n+++ {}\n{lines}\n{verdicts}", old.title, new.title);
+    end_with_verdict(print_text(&text), args.exit_code)
 }
 
 fn version_before(registry: Registry<'_>, version: &Version) -> Result<Which> {

@@ -4,7 +4,7 @@
 //! versions as users type them, and `file` reads a schema from a file. `settings` has the commands
 //! for the compatibility level and the mode.
 
-mod adopt;
+pub(super) mod adopt;
 mod check;
 mod delete;
 mod diff;
@@ -18,6 +18,8 @@ mod show;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
+use super::FoundBad;
+use super::output::StdoutClosed;
 use super::registry::RegistryArgs;
 use hutong_client::cluster::ConnectArgs;
 
@@ -69,5 +71,14 @@ pub fn run(args: &SchemaArgs) -> Result<()> {
         SchemaCommand::Compatibility(own) => settings::compatibility(&open()?, own),
         SchemaCommand::Mode(own) => settings::mode(&open()?, own),
         SchemaCommand::Adopt(own) => adopt::run(&mut args.connect.connect_for(true)?, own),
+    }
+}
+
+/// Ends a command that has printed its verdict. The exit code must tell it, also to `| head -1`.
+fn end_with_verdict(printed: Result<()>, is_bad: bool) -> Result<()> {
+    match printed {
+        Err(error) if !error.is::<StdoutClosed>() => Err(error),
+        _ if is_bad => Err(FoundBad.into()),
+        _ => Ok(()),
     }
 }
