@@ -120,7 +120,7 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
     Ok(())
 }
 
-/// Audits the partitions, and returns a table row for each topic. `refused` has the reasons why the
+/// Checks the partitions, and returns a table row for each topic. `refused` has the reasons why the
 /// target wouldn't create some of the topics, by topic name.
 fn checked_rows<'a>(
     pair: &mut Pair,

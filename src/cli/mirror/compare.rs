@@ -31,8 +31,8 @@ use hutong_client::mirror::survey::{Named, Pair, Part, State, Topic, mirrored};
 use hutong_client::topic::offsets::{held_back, offsets};
 use hutong_protocol::security::acl::{Acl, ResourceKind};
 
-/// How long the audit of a partition is repeated while it fails for a temporary reason. So a brief
-/// obstacle, such as a log start that has just moved, isn't reported.
+/// How long the prefix check of a partition is repeated while it fails for a temporary reason. So a
+/// brief obstacle, such as a log start that has just moved, isn't reported.
 const PREFIX_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How many ACLs one message lists at most.
@@ -55,7 +55,7 @@ pub struct Question<'a> {
 #[derive(Default)]
 pub struct Comparison {
     pub topics: Vec<Topic>,
-    /// The audit result of each mirrored partition, in the order of `topics`.
+    /// The result of the prefix check of each mirrored partition, in the order of `topics`.
     pub findings: Vec<Finding>,
     pub ends: AllEnds,
     pub differences: Differences,
@@ -334,7 +334,7 @@ fn of_ends(
     Ok(())
 }
 
-/// Audits these partitions. An audit that fails for a temporary reason is repeated for up to
+/// Checks these partitions. A prefix check that fails for a temporary reason is repeated for up to
 /// [`PREFIX_CHECK_TIMEOUT`].
 pub fn check_prefixes_with_retries(
     pair: &mut Pair,

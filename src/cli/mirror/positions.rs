@@ -1,5 +1,5 @@
-//! Reports how the *places* of groups differ between the source and the target cluster, and copies
-//! them. A place is a consumer group's committed offset in a partition, or the state of a share
+//! Reports how the positions of groups differ between the source and the target cluster, and copies
+//! them. A position is a consumer group's committed offset in a partition, or the state of a share
 //! group's queue there.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -41,7 +41,8 @@ pub struct StatusArgs {
     json: bool,
 }
 
-/// A topic's row in the output of `hutong mirror status` or `check`, with the result of its audit.
+/// A topic's row in the output of `hutong mirror status` or `check`, with the result of its prefix
+/// check.
 pub struct Row<'a> {
     pub topic: &'a Topic,
     state: &'static str,
@@ -52,8 +53,8 @@ pub struct Row<'a> {
     differences: Vec<&'a Difference>,
 }
 
-/// Builds a row for each topic. `findings` has one audit result for each partition of the topics
-/// whose state is among `states`, in the same order.
+/// Builds a row for each topic. `findings` has one prefix check's result for each partition of the
+/// topics whose state is among `states`, in the same order.
 pub fn rows<'a>(topics: &'a [Topic], states: &[State], findings: Vec<Finding>) -> Vec<Row<'a>> {
     let count = |topic: &Topic| if states.contains(&topic.state) { topic.parts.len() } else { 0 };
     let mut all = findings.into_iter();

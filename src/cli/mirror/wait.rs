@@ -56,7 +56,7 @@ impl WaitArgs {
     }
 }
 
-/// Audits these partitions, and returns their start and end offsets. Fails if a copy isn't known to
+/// Checks these partitions, and returns their start and end offsets. Fails if a copy isn't known to
 /// be a prefix of its source.
 pub fn checked_ends(pair: &mut Pair, parts: &[&Part]) -> Result<Vec<Ends>> {
     // The running mirror may have `--skip-lost`, so records that the source has lost are no error

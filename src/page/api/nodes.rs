@@ -16,7 +16,7 @@ use hutong_protocol::kafka::replica_fields::real_rack;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 use hutong_protocol::security::acl::Operation;
 
-/// How long the page waits for a leader to tell how far its moves are.
+/// How long the web UI waits for a leader to tell how far its moves are.
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Lists all nodes of the cluster. Their disks and the moves are included if the query has
@@ -66,7 +66,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             row[role] = has_role.into();
         }
     }
-    // The page must show the nodes also if the moves can't be told.
+    // The web UI must show the nodes also if the moves can't be told.
     let moving = (wants_disks && visitor.may_describe_cluster())
         .then(|| moves::rows(visitor, |_| true, PROGRESS_TIMEOUT).ok());
     let own = node_stats.get(&visitor.facts.node).and_then(|own| own.as_ref().ok());

@@ -1,4 +1,4 @@
-//! How long upkeep holds a shard up, with very many partitions, groups, queues or ids.
+//! How long maintenance holds a shard up, with very many partitions, groups, queues or ids.
 
 use std::fs;
 use std::io::{Read, Write};
