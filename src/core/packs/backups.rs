@@ -66,8 +66,8 @@ pub struct Ranking<'a> {
 }
 
 impl Ranking<'_> {
-    /// Whether the backup `name` is older than the backup `than`, judged only by adoptions and
-    /// dates. Both must be in this ranking.
+    /// Whether the backup `name` is older than the backup `than`, judged only by its `Generation`
+    /// and then by its date, without reading either backup. Both must be in this ranking.
     pub(super) fn seems_older(&self, name: &ClaimName, than: &ClaimName) -> bool {
         let date = |name: &ClaimName| (self.generations[name.text.as_str()], name.time_ms());
         date(name) < date(than)

@@ -134,7 +134,7 @@ impl Queue {
                 }
             }
             Edit::DelayedRange(start, Some(delayed_range)) => {
-                drop(level.delayed_ranges.insert(start, delayed_range))
+                level.delayed_ranges.insert(start, delayed_range);
             }
             Edit::DelayedRange(start, None) => drop(level.delayed_ranges.remove(&start)),
             Edit::Dead(count) => self.dead = count,

@@ -43,9 +43,10 @@ impl RecordSource {
             part.lacks_block();
             return false;
         }
-        // A move can bring back values that compaction had already removed at its source. They
-        // aren't served, so a consumer finds no records until they are compacted again. The
-        // broker's own reads can't wait as long polls, so they wait like reads from the bucket.
+        // A move may have copied values just before compaction removed them at its source. They
+        // aren't served, so a consumer finds no records until they are compacted here, too. A read
+        // that the broker makes for itself has no client that would ask again. So it stays pending,
+        // as a read does whose block is still on its way from the bucket.
         if let Some(until) = group.log.owed_compaction(partition, context.catalog)
             && let Some(reader) = &part.reader
             && reader.next_offset() < until

@@ -175,8 +175,9 @@ impl Freeing {
         if earlier_end.next < oldest.next {
             *earlier_end = packed_end;
         }
-        // The barrier proof's end offset doesn't limit the copy of a moving partition. A copy grows
-        // far between two proofs, and its records were written earlier, at the source.
+        // Records that were committed after the barrier proof normally stay, since they may have
+        // been written under newer settings. The copy of a moving partition is exempt: its records
+        // were written earlier, at the source, and it grows too fast to wait for the next proof.
         let confirmed_end = if is_copy { until } else { proof.end(log, partition) };
         let may_expire_until = confirmed_end.min(first_unfinished(log, key));
         let mut bytes_behind =
