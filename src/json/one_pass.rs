@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 use super::strings::Strings;
 use super::{Entry, parse};
 use hutong_protocol::kafka::record_batch::NewHeader;
+use hutong_schema::json::without_spaces;
 
 /// A number of so many digits fits into an `i64`.
 const DIGITS_MAX: usize = 18;
@@ -127,7 +128,7 @@ impl<'a> Reader<'a> {
             _ if is_base64 => Some(STANDARD.decode(self.string()?).ok()?),
             b'"' => Some(self.string()?.to_vec()),
             _ if self.skips(b"null") => None,
-            _ => Some(parse::without_spaces(self.raw()?.get())),
+            _ => Some(without_spaces(self.raw()?.get().as_bytes())),
         })
     }
 

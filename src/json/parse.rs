@@ -13,6 +13,7 @@ use super::Entry;
 use crate::cli::moment::calendar;
 use hutong_protocol::kafka::record_batch::NewHeader;
 use hutong_protocol::model::words::plain;
+use hutong_schema::json::without_spaces;
 
 pub const CURE: &str = "--json takes objects such as {\"key\":\"a\",\"value\":\"b\"}; without \
                         --json each line is a value, as 'jq -c' writes them";
@@ -175,17 +176,12 @@ fn bytes(name: &str, field: Raw<'_>, base64: Option<String>) -> Result<Option<Ve
         (Some(text), None) if text.starts_with('"') => {
             Ok(Some(serde_json::from_str::<String>(text).map_err(unreadable)?.into()))
         }
-        (text, None) => Ok(text.map(without_spaces)),
+        (text, None) => Ok(text.map(str::as_bytes).map(without_spaces)),
         (None, Some(base64)) => {
             STANDARD.decode(base64).map(Some).with_context(|| format!("{name}_base64 isn't base64"))
         }
         (Some(_), Some(_)) => bail!("it has both {name} and {name}_base64: leave one out"),
     }
-}
-
-/// The JSON text without the white space outside its strings.
-pub fn without_spaces(json: &str) -> Vec<u8> {
-    hutong_schema::json::without_spaces(json.as_bytes())
 }
 
 fn unreadable(error: serde_json::Error) -> Error {

@@ -16,6 +16,7 @@ use crate::json::objects::Objects;
 use crate::json::parse::{self, CURE, QUOTED_CHARS_MAX};
 use hutong_node::http::{Refusal, Request};
 use hutong_protocol::model::words::plain;
+use hutong_schema::json::without_spaces;
 
 /// The parameters of a request whose body is one value.
 pub const OF_VALUE: &[&str] = &["key", "headers", "partition", "timestamp", "tombstone"];
@@ -90,7 +91,7 @@ impl Embedded {
         let Some(text) = field.map(RawValue::get) else { return Ok(None) };
         match self {
             // A string keeps its quotes, as in other proxies. That decides a key's partition.
-            Embedded::Json => Ok(Some(parse::without_spaces(text))),
+            Embedded::Json => Ok(Some(without_spaces(text.as_bytes()))),
             Embedded::Binary => {
                 let text = serde_json::from_str::<String>(text).ok();
                 let bytes = text.and_then(|text| STANDARD.decode(text).ok());

@@ -26,13 +26,14 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
 use super::output::{plural, print};
+use super::schema::adopt::is_adopted;
 use super::{complain, confirm};
 use file::{File, User};
 use hutong_client::access::{self, AclsOff};
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_client::settings;
-use hutong_protocol::model::schemas::{REGISTRY_MARK, SCHEMAS_TOPIC};
+use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
 use hutong_protocol::model::text::printable;
 use plan::{Purpose, Step};
 
@@ -190,9 +191,7 @@ pub fn export(args: &ExportArgs) -> Result<()> {
     // Each cluster makes its own topics for dead letters when it needs them.
     file.topics.retain(|_, topic| !current::is_automatic(&topic.settings));
     // So does its schema registry, which wouldn't write to a topic that `apply` has made.
-    file.topics.retain(|name, topic| {
-        name != SCHEMAS_TOPIC || topic.settings.0.get(REGISTRY_MARK).is_none_or(|on| on != "true")
-    });
+    file.topics.retain(|name, topic| name != SCHEMAS_TOPIC || !is_adopted(&topic.settings.0));
     for (name, _) in file.topics.iter().filter(|(_, topic)| topic.has_more_replicas) {
         complain(&format!("some partitions of topic {name} have more replicas than is exported"));
     }
