@@ -149,6 +149,11 @@ impl Broker {
         [&self.disk].into_iter().chain(&self.other_disks)
     }
 
+    /// How many nodes write to `disk`. They share the machine's own disk, but no modelled one.
+    pub fn nodes_per_disk(&self) -> usize {
+        self.setup.nodes / self.disks().count()
+    }
+
     /// Sets or lifts the limits of all disks.
     ///
     /// # Errors

@@ -121,7 +121,7 @@ fn in_rounds(
     let bytes = report.count(tag(load), 0..usize::MAX) as f64 * bytes_of_one(load);
     if let (Some(before), Some(after)) = (before, broker.disk.bytes()) {
         for (figure, at) in [(Figure::Read, 0), (Figure::Written, 1)] {
-            row.set(figure, (after[at] - before[at]) / bytes / load.nodes as f64);
+            row.set(figure, (after[at] - before[at]) / bytes / broker.nodes_per_disk() as f64);
         }
         if let (Some(from), Some(to)) = (scrubbed_before, scrubbed(broker)?) {
             row.set(Figure::ReadBesideScrub, (after[0] - before[0] - (to - from)).max(0.0) / bytes);
