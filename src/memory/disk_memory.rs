@@ -165,7 +165,7 @@ pub fn reserve_arenas(count: usize) {
     POOL.with_borrow_mut(|pool| pool.reserved = count);
 }
 
-/// Marks the arenas as draining that neither the [reserved](reserve_regions) memory nor the buffers
+/// Marks the arenas as draining that neither the [reserved](reserve_arenas) memory nor the buffers
 /// in use need. The owner of a long-lived buffer must then replace it if it
 /// [drains](DiskBuffer::is_draining).
 pub fn drain_surplus_arenas() {
@@ -181,7 +181,7 @@ pub fn drain_surplus_arenas() {
     });
 }
 
-/// Gives some of the free memory beyond the [reserved](reserve_regions) arenas back to the system,
+/// Gives some of the free memory beyond the [reserved](reserve_arenas) arenas back to the system,
 /// without waiting for it to be idle. Returns whether more may be left.
 pub fn release_surplus() -> bool {
     POOL.with_borrow_mut(|pool| {
@@ -269,7 +269,7 @@ impl DiskBuffer {
             }
             let arena = Arena::new(AlignedMemory::huge(ARENA_BYTES), 0);
             arenas.push(arena.clone());
-            arena.take(units, bytes).expect("a new region holds one buffer of any size")
+            arena.take(units, bytes).expect("a new arena holds one buffer of any size")
         })
     }
 
