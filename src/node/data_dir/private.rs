@@ -55,7 +55,8 @@ pub(super) fn close_existing(data_dir: &Path) {
         let path = data_dir.join(&name);
         let closed = match name.as_str() {
             name if name.starts_with("group-") => close_folder(data_dir, &path),
-            name if OWN_FILES.contains(&name) => close(&path),
+            // The next write uses a leftover temporary file again, and so keeps its mode.
+            name if OWN_FILES.contains(&name.trim_end_matches(".tmp")) => close(&path),
             _ => continue,
         };
         if let Err(error) = closed {

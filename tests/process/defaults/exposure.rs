@@ -190,6 +190,7 @@ fn a_start_closes_existing_folders_and_keeps_the_rights_of_the_group() {
     node.stop_cleanly();
     let data = node.data_dir();
     fs::create_dir(data.join("lost+found")).unwrap();
+    fs::write(data.join("hutong.json.tmp"), "left by a stop").unwrap();
     paths_below(&data).iter().filter(|path| path.is_file()).for_each(|path| set_mode(path, 0o664));
     for folder in ["", "group-0", "group-1", "lost+found"] {
         set_mode(&data.join(folder), 0o2775);
