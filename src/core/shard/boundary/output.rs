@@ -52,7 +52,14 @@ pub enum Output {
     /// up to `JOURNAL_WRITES_IN_FLIGHT_MAX` such writes in flight, which never overlap. In
     /// addition, damaged entries are rewritten in place (`WriteFor::Repair`), up to
     /// `REPAIRS_IN_FLIGHT_MAX` at the same time.
-    WriteJournal { group: RaftGroupId, write: WriteId, segment: SegmentId, at: u64, buffer: Buffer },
+    WriteJournal {
+        group: RaftGroupId,
+        write: WriteId,
+        segment: SegmentId,
+        /// The offset in the segment's file, in bytes.
+        at: u64,
+        buffer: Buffer,
+    },
     /// Read `bytes` bytes at byte `at` of the segment's file. Both numbers are aligned, and the
     /// bytes lie within the file. The read may wait seconds for its `user`'s share of the disk.
     ReadJournal {
