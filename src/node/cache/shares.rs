@@ -13,6 +13,9 @@ use crate::os::disk_memory::ARENA_BYTES;
 const CALM_CHECKS: u32 = 50;
 /// A shard gives back arenas once it hasn't needed them for this many checks.
 const SURPLUS_CHECKS: u32 = 50;
+/// It then gives back one arena in this many checks. The host of a virtual machine may hold up the
+/// disk while it takes freed memory back, for longer the more is freed at once.
+const RELEASE_CHECKS: u32 = 5;
 /// A shard only gives memory to another one if its cache covers more time by this factor, and by
 /// `LEAD`.
 const LEAD_FACTOR: f64 = 1.25;
@@ -114,8 +117,12 @@ impl Shares {
             share.surplus_checks = if has_surplus { share.surplus_checks + 1 } else { 0 };
             share.most_wanted = if has_surplus { share.most_wanted.max(share.wanted) } else { 0 };
             if share.surplus_checks >= SURPLUS_CHECKS {
-                share.arenas = share.arenas.min(share.most_wanted + 1);
-                (share.surplus_checks, share.most_wanted) = (0, 0);
+                if share.arenas > share.most_wanted + 1 {
+                    share.arenas -= 1;
+                    share.surplus_checks -= RELEASE_CHECKS;
+                } else {
+                    (share.surplus_checks, share.most_wanted) = (0, 0);
+                }
             }
         }
         match supply {
@@ -252,7 +259,11 @@ mod tests {
         let mut node = Node::new(1000, &[0.1]);
         assert_eq!(node.run(5000, PLENTY), [31]);
         node.rates[0] = 0.0;
-        assert_eq!(node.run(SURPLUS_CHECKS + 1, PLENTY), [1]);
+        assert_eq!(node.run(SURPLUS_CHECKS + 1, PLENTY), [30]);
+        // The memory goes back at an even pace.
+        assert_eq!(node.run(10 * RELEASE_CHECKS, PLENTY), [20]);
+        assert_eq!(node.run(19 * RELEASE_CHECKS, PLENTY), [1]);
+        assert_eq!(node.run(1000, PLENTY), [1]);
     }
 
     #[test]
