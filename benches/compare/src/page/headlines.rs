@@ -22,8 +22,8 @@ const fn durable<'a>(title: &'a str, load: &'a str, figure: Figure) -> Headline<
 
 /// The lines of the README's first screen.
 const FIRST: [Headline; 3] = [
-    durable("CPU seconds for each GB, with default clients", "rented", Figure::Cpu),
-    durable("producers' p99 while a consumer reads a backlog", "backlog", Figure::P99),
+    durable("CPU seconds for each GB, with default clients at 30 MB/s", "rented", Figure::Cpu),
+    durable("p99 from producer to consumer under that load", "rented", Figure::ConsumerP99),
     durable("time to catch up after a consumer's pause of 10 s", "pause", Figure::Back),
 ];
 
@@ -31,8 +31,8 @@ const OTHERS: [Headline; 8] = [
     durable("MB/s on a cloud volume of 125 MB/s", "full", Figure::Megabytes),
     durable("CPU seconds for each GB, with large batches at 70 MB/s", "steady", Figure::Cpu),
     durable("CPU seconds for each GB, on three nodes at 10 MB/s", "three", Figure::Cpu),
-    durable("p99 from producer to consumer, at 30 MB/s", "rented", Figure::ConsumerP99),
-    durable("write amplification of that load", "rented", Figure::Written),
+    durable("producers' p99 while a consumer reads a backlog", "backlog", Figure::P99),
+    durable("write amplification with default clients at 30 MB/s", "rented", Figure::Written),
     durable("write amplification at 10 MB/s, spread over 48 journals", "journals", Figure::Written),
     durable("requests/s of one small record, after 40 s at full speed", "lasting", Figure::Rate),
     Headline {
