@@ -3,7 +3,7 @@
 //!
 //! A change is compared with the same change without its resets. So a setting that the request
 //! names is always obeyed. Only the shards that hold a topic's partitions know whether records
-//! would really be lost (`clients/admin/resets`).
+//! would really be lost (`api/admin/resets`).
 
 use super::catalog::{Catalog, Topic};
 use super::command::Command;

@@ -1,6 +1,6 @@
 //! Moves a partition from one Raft group, the *source*, to another, the *target*. This is a live
 //! migration: copy while clients write, fence the source, copy the rest, and switch. This module
-//! has what the two groups store and tell each other. `shard/moving` takes the steps:
+//! has what the two groups store and tell each other. `shard/api/moving` takes the steps:
 //!
 //! 1. **Begin.** The catalog creates a hidden partition in the target, the *copy*, with a fresh key
 //!    (`metadata/moves`).

@@ -9,7 +9,7 @@
 //!
 //! - `outbox`: the batches of a leader, and the answers and steps that wait for them
 //!
-//! `shard/log/states` lists the kinds of state, and `shard/clients/waitlist` keeps the requests
+//! `shard/log/states` lists the kinds of state, and `shard/api/waitlist` keeps the requests
 //! that wait for a leader.
 
 use hutong_protocol::model::codec::DecodeError;

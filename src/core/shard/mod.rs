@@ -10,33 +10,33 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::metadata::Catalog;
+use crate::shard::api::admin::AdminRequests;
+use crate::shard::api::consumer_groups::ConsumerGroups;
+use crate::shard::api::fetch::Fetches;
+use crate::shard::api::moving::Moves;
+use crate::shard::api::produce::ProduceState;
+use crate::shard::api::producer_ids::ProducerIds;
+use crate::shard::api::random::Random;
+use crate::shard::api::shares::Shares;
+use crate::shard::api::transactions::Transactions;
 use crate::shard::boundary::input::Input;
 use crate::shard::boundary::output::Output;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::access::quotas::Quotas;
-use crate::shard::clients::admin::AdminRequests;
 use crate::shard::clients::connections::Connections;
-use crate::shard::clients::consumer_groups::ConsumerGroups;
-use crate::shard::clients::fetch::Fetches;
-use crate::shard::clients::produce::ProduceState;
-use crate::shard::clients::producer_ids::ProducerIds;
-use crate::shard::clients::random::Random;
-use crate::shard::clients::shares::Shares;
-use crate::shard::clients::transactions::Transactions;
-use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::CatalogControl;
-use crate::shard::cluster::catalog_lag::CatalogLag;
-use crate::shard::cluster::confirmations::Confirmations;
-use crate::shard::cluster::links::Links;
 use crate::shard::cluster::partition_traffic::PartitionTraffic;
-use crate::shard::cluster::reports::Reports;
+use crate::shard::cluster::view::ClusterView;
+use crate::shard::control::catalog_lag::CatalogLag;
+use crate::shard::control::confirmations::Confirmations;
+use crate::shard::control::links::Links;
+use crate::shard::control::reports::Reports;
 use crate::shard::counters::ShardMetrics;
 use crate::shard::log::append::Workspace;
 use crate::shard::log::clocks::Clocks;
 use crate::shard::log::entry::LogEvent;
 use crate::shard::log::read_barrier::ReadBarrier;
 use crate::shard::log::retention::Maintenance;
-use crate::shard::moving::Moves;
 use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
@@ -52,18 +52,20 @@ use crate::shard::turn::serving::Serving;
 use hutong_protocol::model::ids::{CATALOG_SHARD, DIALED_CONNECTION, RaftGroupId};
 use hutong_protocol::model::time::{Now, Time};
 
+pub mod api;
 pub mod boundary;
 pub mod clients;
 pub mod cluster;
+mod control;
 pub mod counters;
 pub mod log;
-mod moving;
 pub mod peers;
 pub mod repair;
 pub mod replication;
 pub mod report;
-mod settle;
+pub mod restore;
 pub mod start;
+mod storage;
 mod turn;
 
 pub use boundary::config::{NodeAddress, ShardConfig};
@@ -73,7 +75,7 @@ pub use boundary::{input, message, output};
 /// The part of the broker that runs on one CPU.
 pub struct Shard {
     config: ShardConfig,
-    cluster: Cluster,
+    cluster: ClusterView,
     groups: RaftGroups,
     control: CatalogControl,
     connections: Connections,
@@ -84,7 +86,7 @@ pub struct Shard {
     fetches: Fetches,
     repairs: Repairs,
     /// The scheduler of each Raft group's jobs on dense files.
-    settling: BTreeMap<RaftGroupId, settle::Scheduler>,
+    settling: BTreeMap<RaftGroupId, storage::settle::Scheduler>,
     admin_requests: AdminRequests,
     producer_ids: ProducerIds,
     consumer_groups: ConsumerGroups,
@@ -176,7 +178,7 @@ impl Shard {
         let floor = turn::floor::FloorRise::new(&catalog, config.node, now.time);
         let scrub_seed = Random::new(config.seed).next_u64();
         Ok(Shard {
-            cluster: Cluster::new(&config),
+            cluster: ClusterView::new(&config),
             groups: RaftGroups::new(config.shard, config.shards, groups),
             control: CatalogControl::new(catalog),
             connections: Connections::new(config.connections_max_idle),

@@ -13,7 +13,7 @@ use super::journal_copy::Tail;
 use crate::data_dir::folders::Survey;
 use crate::data_dir::{DirFacts, group_dir};
 use hutong_core::replica::vote::VoteFile;
-use hutong_core::shard::start::last_node::Alone;
+use hutong_core::shard::restore::last_node::Alone;
 use hutong_core::shard::start::loss::{CURE_ALONE, Loss, vote_in};
 use hutong_protocol::model::ids::RaftGroupId;
 

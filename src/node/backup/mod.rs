@@ -12,7 +12,7 @@
 //! The copy only keeps the consumers' progress up to these ends. Each journal is then copied a bit
 //! further, so that it has the results of that progress (`shard/peers/backup_point` explains why).
 //!
-//! The copy then gets checkpoints that make it a cluster with one node (`shard/start/last_node`).
+//! The copy then gets checkpoints that make it a cluster with one node (`shard/restore/last_node`).
 //! `hutong.json` is written after them, because no node starts without it. `lost_folders` and
 //! `whole` refuse a copy that would hide a loss of the node's files.
 //!
@@ -68,8 +68,8 @@ use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 pub use hutong_core::shard::peers::backup_point::{COMMIT_PAUSE, COMMIT_TIMEOUT};
-use hutong_core::shard::start::last_node::{Alone, LastNode};
-use hutong_core::shard::start::progress::Progress;
+use hutong_core::shard::restore::last_node::{Alone, LastNode};
+use hutong_core::shard::restore::progress::Progress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::release::FeatureLevel;

@@ -29,8 +29,8 @@ use hutong_core::shard::boundary::ages::AgeNotes;
 use hutong_core::shard::log::checkpoint::Checkpoint;
 pub use hutong_core::shard::log::retention::{HELD, HOLD_LONGER};
 use hutong_core::shard::peers::admin_call::Formation;
-pub use hutong_core::shard::start::expiry::Expired;
-use hutong_core::shard::start::last_node::restore_catalog;
+pub use hutong_core::shard::restore::expiry::Expired;
+use hutong_core::shard::restore::last_node::restore_catalog;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 

@@ -12,7 +12,7 @@ use hutong_core::dense::manifest::Flaw;
 use hutong_core::dense::{Block, Manifest};
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::log::checkpoint::Checkpoint;
-use hutong_core::shard::start::last_node::{Alone, LastNode};
+use hutong_core::shard::restore::last_node::{Alone, LastNode};
 use hutong_protocol::model::ids::{CATALOG_GROUP, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Offset;
 

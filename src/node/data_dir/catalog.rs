@@ -7,8 +7,8 @@ use anyhow::{Result, anyhow};
 use crate::disk::segment_source::DirSource;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
-use hutong_core::shard::start::last_node::{Alone, LastNode};
-use hutong_core::shard::start::progress::Progress;
+use hutong_core::shard::restore::last_node::{Alone, LastNode};
+use hutong_core::shard::restore::progress::Progress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
 /// Replays all entries in the `files` of group 0. The resulting checkpoint has the catalog.

@@ -1,5 +1,5 @@
 //! Turns the data directory of a stopped node into one of a separate cluster, after all other nodes
-//! are lost for good. `shard/start/last_node` computes the new state, and this file reads and
+//! are lost for good. `shard/restore/last_node` computes the new state, and this file reads and
 //! writes the data.
 
 use std::fs;
@@ -18,7 +18,7 @@ use crate::os::aligned::sync_dir;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::log::checkpoint;
-use hutong_core::shard::start::last_node::{Alone, GroupAlone, LastNode};
+use hutong_core::shard::restore::last_node::{Alone, GroupAlone, LastNode};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 

@@ -18,11 +18,11 @@ use crate::shard::boundary::gossip::CatalogMark;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::{CommandId, ReplyTo};
-use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_partitions::{add_partition, adopt, follow};
 use crate::shard::cluster::changes::Changes;
-use crate::shard::cluster::members::keep_members;
 use crate::shard::cluster::repeats::{PROBE, Repeats, Resolution};
+use crate::shard::cluster::view::ClusterView;
+use crate::shard::cluster::view::members::keep_members;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
@@ -198,7 +198,7 @@ impl CatalogControl {
         &mut self,
         command: Command,
         waiter: CommandWaiter,
-        cluster: &Cluster,
+        cluster: &ClusterView,
         groups: &mut RaftGroups,
         outputs: &mut VecDeque<Output>,
     ) {
@@ -226,7 +226,7 @@ impl CatalogControl {
     pub(crate) fn repeat_lost(
         &mut self,
         is_open: impl Fn(usize) -> bool,
-        cluster: &Cluster,
+        cluster: &ClusterView,
         groups: &mut RaftGroups,
         outputs: &mut VecDeque<Output>,
     ) {
@@ -258,7 +258,7 @@ impl CatalogControl {
         &mut self,
         request: u64,
         command: Command,
-        cluster: &Cluster,
+        cluster: &ClusterView,
         groups: &mut RaftGroups,
         outputs: &mut VecDeque<Output>,
     ) {
@@ -345,7 +345,7 @@ impl CatalogControl {
         &mut self,
         proposal: u64,
         version: Option<u64>,
-        cluster: &Cluster,
+        cluster: &ClusterView,
         outputs: &mut VecDeque<Output>,
     ) {
         let Some(request_id) = self.proposed.remove(&proposal) else { return };
@@ -369,7 +369,7 @@ impl CatalogControl {
     pub fn lost(
         &mut self,
         request_id: Option<CommandId>,
-        cluster: &Cluster,
+        cluster: &ClusterView,
         outputs: &mut VecDeque<Output>,
     ) {
         if let Some(request_id) = request_id {
@@ -388,7 +388,7 @@ impl CatalogControl {
         &mut self,
         command: Command,
         request_id: Option<CommandId>,
-        cluster: &Cluster,
+        cluster: &ClusterView,
         groups: &mut RaftGroups,
         outputs: &mut VecDeque<Output>,
     ) {
@@ -413,7 +413,7 @@ impl CatalogControl {
     /// On shard 0, once its groups serve clients: sends the catalog to the other shards.
     pub fn publish(
         &mut self,
-        cluster: &Cluster,
+        cluster: &ClusterView,
         groups: &mut RaftGroups,
         outputs: &mut VecDeque<Output>,
     ) {
@@ -429,7 +429,7 @@ impl CatalogControl {
     pub fn replace(
         &mut self,
         catalog: Catalog,
-        cluster: &Cluster,
+        cluster: &ClusterView,
         groups: &mut RaftGroups,
         outputs: &mut VecDeque<Output>,
     ) {
@@ -472,7 +472,7 @@ impl CatalogControl {
         &mut self,
         from: ShardId,
         message: ShardMessage,
-        cluster: &Cluster,
+        cluster: &ClusterView,
         groups: &mut RaftGroups,
         outputs: &mut VecDeque<Output>,
     ) {
@@ -518,7 +518,7 @@ impl CatalogControl {
     }
 
     /// Reports the results of commands that all shards have applied, in order.
-    fn report_applied(&mut self, cluster: &Cluster, outputs: &mut VecDeque<Output>) {
+    fn report_applied(&mut self, cluster: &ClusterView, outputs: &mut VecDeque<Output>) {
         while self.spreading.front().is_some_and(|spreading| spreading.missing == 0) {
             let Some(spreading) = self.spreading.pop_front() else { return };
             match spreading.request_id {
@@ -599,7 +599,7 @@ impl CatalogControl {
 }
 
 /// Whether it makes sense to wait for a leader of group 0. It doesn't on a node that was removed.
-fn may_find_leader(cluster: &Cluster) -> bool {
+fn may_find_leader(cluster: &ClusterView) -> bool {
     cluster.has_others() && cluster.holders(CATALOG_GROUP).contains(&cluster.node())
 }
 
@@ -617,7 +617,7 @@ mod tests {
         let mut groups = RaftGroups::new(config.shard, config.shards, Vec::new());
         let changes = vec![("n".repeat(10_000), ConfigChange::Delete)];
         let command = Command::AlterBrokerConfig { changes, replace_all: false };
-        let (cluster, outputs) = (Cluster::new(&config), &mut VecDeque::new());
+        let (cluster, outputs) = (ClusterView::new(&config), &mut VecDeque::new());
         control.propose(command, CommandWaiter::ProducerIds, &cluster, &mut groups, outputs);
         let done = control.poll_done().expect("it is refused at once");
         assert!(matches!(done.result, Err(CatalogError::InvalidConfig(_))), "{:?}", done.result);

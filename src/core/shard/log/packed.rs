@@ -1,4 +1,4 @@
-//! The records of a group that are in the bucket, as this member knows them. `shard/settle` moves
+//! The records of a group that are in the bucket, as this member knows them. `shard/storage/settle` moves
 //! them there.
 //!
 //! A *pack* is an object in the bucket with blocks of records. A partition's *packed end* is the

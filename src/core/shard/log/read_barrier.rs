@@ -8,7 +8,7 @@
 //! A *barrier proof* shows that the shard's catalog was current at some moment. It works like
 //! Raft's read index. A shard first notes where its partitions end. Then it asks for a
 //! *confirmation* that its catalog has every change which was committed until then
-//! (`cluster/confirmations`). Deletions are judged as of that moment. So a record that was
+//! (`control/confirmations`). Deletions are judged as of that moment. So a record that was
 //! acknowledged after a change of settings is never deleted by the old settings, and an old proof
 //! only delays a deletion. No lease is needed.
 //!

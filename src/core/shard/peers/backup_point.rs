@@ -4,7 +4,7 @@
 //! writes its result to one Raft group, gets the acknowledgement, and then commits an offset or
 //! accepts a queue's record in another. A backup with that consumer *progress* and without the
 //! result would lose the result for good. So two entries are chosen in each journal, and
-//! `start/progress` leaves out the progress between them. There are five rounds, and each ends
+//! `restore/progress` leaves out the progress between them. There are five rounds, and each ends
 //! before the next begins:
 //!
 //! 1. The leaders report their commit indexes. The backup keeps the progress up to there.

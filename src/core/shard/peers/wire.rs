@@ -59,7 +59,7 @@ pub enum Request<'a> {
         group: RaftGroupId,
     },
     /// Asks whether an AlterConfigs request would delete records of a group that the receiver
-    /// leads. `clients/admin/resets` has the bytes.
+    /// leads. `api/admin/resets` has the bytes.
     Losses {
         question: &'a [u8],
     },

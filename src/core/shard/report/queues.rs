@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::queues::QueueId;
 use crate::shard::Shard;
-use crate::shard::clients::shares::Spot;
+use crate::shard::api::shares::Spot;
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::limits::METRICS_PART_MAX;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};

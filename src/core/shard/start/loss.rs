@@ -9,9 +9,13 @@ use std::fmt;
 
 use crate::journal::source::GroupFiles;
 use crate::replica::vote::VoteFile;
-use crate::shard::start::last_node::TERMS_LEFT_OUT;
 use crate::shard::start::open::Replayed;
 use hutong_protocol::model::position::{Position, Term};
+
+/// How many terms a recovered node skips (`restore/last_node`). The other nodes may have led in
+/// later terms than it knows. Clients that have seen those terms ignore a leader with an earlier
+/// one.
+pub(crate) const TERMS_LEFT_OUT: u64 = 1000;
 
 /// The advice in the error message of a node that has lost files and has no other node to get them
 /// from.

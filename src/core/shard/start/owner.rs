@@ -16,7 +16,7 @@ use crate::shard::log::in_progress;
 ///
 /// # Errors
 /// An error message that names the first file of another owner.
-pub(super) fn check_journal(
+pub(crate) fn check_journal(
     mut expected: Owner,
     files: &GroupFiles,
     source: &mut dyn SegmentSource,
@@ -42,7 +42,7 @@ pub(super) fn check_journal(
 ///
 /// # Errors
 /// An error message that names the file.
-pub(super) fn check_dense(mut expected: Owner, directory: &Directory) -> Result<(), String> {
+pub(crate) fn check_dense(mut expected: Owner, directory: &Directory) -> Result<(), String> {
     let found = Owner { cluster_tag: directory.cluster_tag, ..expected };
     check(&mut expected, found, &format!("dense file {}", directory.file))
 }

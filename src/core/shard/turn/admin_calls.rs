@@ -25,7 +25,7 @@ use hutong_protocol::security::names::PeerSecurity;
 
 /// After a backup has asked for the groups' commit indexes, no moving partition is fenced for this
 /// long. If a move finishes while a backup chooses its backup point, the backup fails
-/// (`start/moves`).
+/// (`restore/moves`).
 const FENCES_HELD_MS: u32 = 3000;
 
 /// The requests of backups that this shard is serving.

@@ -1,6 +1,6 @@
 //! The load *balancer*: the leader of group 0 takes traffic off shards that stay overloaded.
 //!
-//! `cluster/traffic_window` finds these shards. Moving a group's leadership is the cheapest remedy,
+//! `control/traffic_window` finds these shards. Moving a group's leadership is the cheapest remedy,
 //! and `metadata/layout/overload` plans such moves. If that doesn't help, `metadata/relief` plans
 //! moves of partitions. Both plans are ordinary catalog commands, like those of an operator.
 
@@ -10,11 +10,11 @@ use crate::metadata::layout::loads::{Loads, PartitionLoad};
 use crate::metadata::layout::overload::{LeaderPlan, Overload, rate_in_words};
 use crate::metadata::relief::{Measured, Relief};
 use crate::metadata::{Applied, BalanceMode, CatalogError, Command, MoveChange, Target};
+use crate::shard::api::moving::sizes;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::catalog_control::CommandWaiter;
-use crate::shard::cluster::reports::REPORT_LIFE;
-use crate::shard::cluster::traffic_window::TrafficWindow;
-use crate::shard::moving::sizes;
+use crate::shard::control::reports::REPORT_LIFE;
+use crate::shard::control::traffic_window::TrafficWindow;
 use crate::shard::peers::stats::{BALANCER_MOVES_MAX, BalancerMove};
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};

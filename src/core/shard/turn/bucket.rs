@@ -2,11 +2,11 @@
 
 use crate::packs::Record;
 use crate::shard::Shard;
+use crate::shard::api::fetch::PackReadFailure;
 use crate::shard::boundary::bucket::BucketEvent;
-use crate::shard::clients::fetch::PackReadFailure;
 use crate::shard::log::packed::Loss;
 use crate::shard::peers::admin_call::AdminCall;
-use crate::shard::settle::Scheduler;
+use crate::shard::storage::settle::Scheduler;
 use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId};
 use hutong_protocol::model::time::Now;
 

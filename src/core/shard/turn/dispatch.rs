@@ -1,8 +1,8 @@
 //! Dispatches each Kafka request, except Produce, to the handler of its API.
 
 use crate::shard::Shard;
-use crate::shard::clients::fetch::list_offsets;
-use crate::shard::clients::transactions::Attempt;
+use crate::shard::api::fetch::list_offsets;
+use crate::shard::api::transactions::Attempt;
 use hutong_protocol::kafka::api::Request;
 use hutong_protocol::kafka::share::Flags;
 use hutong_protocol::model::time::Now;

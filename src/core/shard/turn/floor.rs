@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use crate::metadata::{Applied, Catalog, CatalogError, legacy};
 use crate::shard::Shard;
+use crate::shard::api::admin::features::obstacles;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::clients::admin::features::obstacles;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};

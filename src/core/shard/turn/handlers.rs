@@ -2,15 +2,15 @@
 //! others.
 
 use crate::shard::Shard;
+use crate::shard::api::admin::Admin;
+use crate::shard::api::consumer_groups::Coordination;
+use crate::shard::api::fetch::{FetchContext, Fetches};
+use crate::shard::api::moving::Moving;
+use crate::shard::api::produce::Produce;
+use crate::shard::api::shares::Sharing;
+use crate::shard::api::transactions::Transacting;
 use crate::shard::clients::access::audit::Audit;
 use crate::shard::clients::access::login::Login;
-use crate::shard::clients::admin::Admin;
-use crate::shard::clients::consumer_groups::Coordination;
-use crate::shard::clients::fetch::{FetchContext, Fetches};
-use crate::shard::clients::produce::Produce;
-use crate::shard::clients::shares::Sharing;
-use crate::shard::clients::transactions::Transacting;
-use crate::shard::moving::Moving;
 use crate::shard::repair::Repair;
 use crate::shard::turn::layout::Holding;
 use crate::shard::turn::leaders::Balance;

@@ -18,8 +18,8 @@ use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
+use crate::shard::cluster::view::ClusterView;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::in_progress::in_progress_file;
@@ -86,7 +86,7 @@ struct FollowedLayout {
 pub(super) struct Holding<'a> {
     pub config: &'a ShardConfig,
     pub control: &'a mut CatalogControl,
-    pub cluster: &'a mut Cluster,
+    pub cluster: &'a mut ClusterView,
     pub groups: &'a mut RaftGroups,
     pub peers: &'a mut Peers,
     pub outputs: &'a mut VecDeque<Output>,

@@ -22,8 +22,8 @@ use std::time::Duration;
 use crate::shard::State;
 use crate::shard::boundary::gossip::Staleness;
 use crate::shard::boundary::output::Output;
-use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::CatalogControl;
+use crate::shard::cluster::view::ClusterView;
 use crate::shard::peers::Peers;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::disk_health::{BALANCE_INTERVAL, ReadWatch};
@@ -74,7 +74,7 @@ pub(super) struct Balance<'a> {
     /// Whether this node can't serve clients because the cluster's feature level is too low.
     pub is_held_up: bool,
     pub control: &'a CatalogControl,
-    pub cluster: &'a Cluster,
+    pub cluster: &'a ClusterView,
     pub groups: &'a mut RaftGroups,
     pub peers: &'a mut Peers,
     pub outputs: &'a mut VecDeque<Output>,

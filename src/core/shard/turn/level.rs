@@ -18,13 +18,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::metadata::{Applied, Catalog, CatalogError, Command};
+use crate::shard::api::admin::features::held_up;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::clients::admin::features::held_up;
-use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandDone, CommandWaiter};
+use crate::shard::cluster::view::ClusterView;
 use crate::shard::peers::{Peers, wire};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
@@ -70,7 +70,7 @@ impl LevelChanges {
 pub(super) struct Upgrade<'a> {
     pub config: &'a mut ShardConfig,
     pub control: &'a mut CatalogControl,
-    pub cluster: &'a Cluster,
+    pub cluster: &'a ClusterView,
     pub groups: &'a mut RaftGroups,
     pub peers: &'a mut Peers,
     pub outputs: &'a mut VecDeque<Output>,

@@ -56,8 +56,8 @@
 //! - `admin_calls`: answers admin calls from `hutong cluster`, joining nodes and collectors of
 //!   metrics
 
+use crate::shard::api::consumer_groups;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::clients::consumer_groups;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::time::Now;
 

@@ -4,7 +4,7 @@
 
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::cluster::confirmations::Confirmed;
+use crate::shard::control::confirmations::Confirmed;
 use crate::shard::peers::snapshot_wire::ReplicaStatus;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, NodeId};

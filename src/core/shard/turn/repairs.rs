@@ -7,7 +7,7 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::repair::{BackupRead, FoundBy};
-use crate::shard::settle::on_unreadable;
+use crate::shard::storage::settle::on_unreadable;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::shard::api::produce::Taken;
+use crate::shard::api::transactions::Attempt;
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::clients::connections::Connections;
-use crate::shard::clients::produce::Taken;
-use crate::shard::clients::transactions::Attempt;
 use crate::shard::peers::wire;
 use crate::shard::{Shard, State};
 use hutong_protocol::kafka::api::{

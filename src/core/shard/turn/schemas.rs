@@ -17,12 +17,12 @@ use bytes::Bytes;
 
 use crate::metadata::{Catalog, PartitionPlacement, Topic};
 use crate::replica::read_index::ReadIndexCheck;
+use crate::shard::api::fetch::{Found, Read, ReadFor};
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::{
     LogAnswer, LogPart, LogRequest, RegistryTopic, SchemaInput, SchemaOutput, Writer,
 };
-use crate::shard::clients::fetch::{Found, Read, ReadFor};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::log::Log;
 use crate::shard::log::outcome::ProduceOutcome;

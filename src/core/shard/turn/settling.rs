@@ -6,7 +6,7 @@ use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::erasures::Trust;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::replication::groups::GroupIndex;
-use crate::shard::settle::{Allowed, Context, Scheduler, on_rotten};
+use crate::shard::storage::settle::{Allowed, Context, Scheduler, on_rotten};
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::time::Now;

@@ -2,8 +2,8 @@
 
 use kafka_protocol::messages::DeleteGroupsRequest;
 
+use crate::shard::api::shares::{self, Sharing};
 use crate::shard::boundary::request_ids::RequestContext;
-use crate::shard::clients::shares::{self, Sharing};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::time::{Now, Time};

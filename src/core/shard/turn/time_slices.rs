@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::shard::settle::Scheduler;
+use crate::shard::storage::settle::Scheduler;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Now, Time};

@@ -2,11 +2,11 @@
 
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 
+use crate::shard::api::produce::Produce;
+use crate::shard::api::transactions::codes::protocol_of;
+use crate::shard::api::transactions::{Attempt, Parked};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::clients::produce::Produce;
-use crate::shard::clients::transactions::codes::protocol_of;
-use crate::shard::clients::transactions::{Attempt, Parked};
 use crate::shard::{Shard, State};
 use crate::transactions::Protocol;
 use hutong_protocol::kafka::produce::PRODUCE_KEY;

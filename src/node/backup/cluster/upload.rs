@@ -27,7 +27,7 @@ use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::packs::claims::Objects;
 use hutong_core::shard::boundary::files::GroupFile;
 use hutong_core::shard::log::checkpoint;
-use hutong_core::shard::start::progress::Progress;
+use hutong_core::shard::restore::progress::Progress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
 /// How many times a backup tries to upload its files, for example while leaders change.

@@ -21,8 +21,8 @@ use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 use hutong_core::shard::log::states::Stores;
 use hutong_core::shard::peers::backup_point::{BackupPoint, Indexes, Shards};
 use hutong_core::shard::peers::backup_wire::GroupPoint;
-use hutong_core::shard::start::last_node::LastNode;
-use hutong_core::shard::start::progress::Progress;
+use hutong_core::shard::restore::last_node::LastNode;
+use hutong_core::shard::restore::progress::Progress;
 use hutong_protocol::model::ids::{FirstKey, NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 

@@ -12,7 +12,7 @@ use hutong_core::shard::peers::wire::Request;
 use hutong_core::shard::repair::at_start::{
     BEHIND_ALL, OtherNode, Repaired, RunningNode, Target, give_held, held, rewrite_headers,
 };
-use hutong_core::shard::start::last_node::{Alone, GroupAlone, LastNode};
+use hutong_core::shard::restore::last_node::{Alone, GroupAlone, LastNode};
 use hutong_core::shard::start::open::damage_at_start;
 use hutong_protocol::duplex::Serial;
 use hutong_protocol::model::ids::{ConnectionId, NodeId, RaftGroupId, SegmentId, ShardId};

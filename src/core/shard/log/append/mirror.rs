@@ -41,7 +41,7 @@ pub(super) fn place(
     let from = Offset(from);
     let partition = log.partitions.get(slot).expect("it was just seen");
     // A copied range without batches asks to move the log start. It has already waited for its
-    // barrier proof in `clients/produce/mirror_trims`.
+    // barrier proof in `api/produce/mirror_trims`.
     if all.is_empty() {
         if from > partition.high_watermark() {
             return MISFIT;

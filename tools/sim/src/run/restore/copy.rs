@@ -13,7 +13,7 @@ use hutong_core::shard::Shard;
 use hutong_core::shard::boundary::schemas::{SchemaInput, SchemaOutput, Verdict};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::start::last_node::LastNode;
+use hutong_core::shard::restore::last_node::LastNode;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId, ShardId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Wallclock};
