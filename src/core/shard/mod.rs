@@ -6,51 +6,30 @@
 //!
 //! The rules between the core and its driver are in `docs/ARCHITECTURE.md`, under "The boundary".
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::metadata::Catalog;
-use crate::shard::api::admin::AdminRequests;
-use crate::shard::api::consumer_groups::ConsumerGroups;
-use crate::shard::api::fetch::Fetches;
-use crate::shard::api::moving::Moves;
-use crate::shard::api::produce::ProduceState;
-use crate::shard::api::producer_ids::ProducerIds;
+use crate::shard::api::Apis;
 use crate::shard::api::random::Random;
-use crate::shard::api::shares::Shares;
-use crate::shard::api::transactions::Transactions;
 use crate::shard::boundary::input::Input;
 use crate::shard::boundary::output::Output;
-use crate::shard::clients::access::Sessions;
-use crate::shard::clients::access::quotas::Quotas;
-use crate::shard::clients::connections::Connections;
-use crate::shard::cluster::catalog_control::CatalogControl;
-use crate::shard::cluster::partition_traffic::PartitionTraffic;
-use crate::shard::cluster::view::ClusterView;
-use crate::shard::control::catalog_lag::CatalogLag;
-use crate::shard::control::confirmations::Confirmations;
-use crate::shard::control::links::Links;
-use crate::shard::control::reports::Reports;
+use crate::shard::boundary::state::State;
+use crate::shard::clients::Clients;
+use crate::shard::cluster::Cluster;
+use crate::shard::cluster::layout::groups_of_shard;
+use crate::shard::cluster::level::level_on_disk;
+use crate::shard::control::ControlPlane;
 use crate::shard::counters::ShardMetrics;
 use crate::shard::log::append::Workspace;
-use crate::shard::log::clocks::Clocks;
 use crate::shard::log::entry::LogEvent;
-use crate::shard::log::read_barrier::ReadBarrier;
-use crate::shard::log::retention::Maintenance;
 use crate::shard::peers::Peers;
-use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
 use crate::shard::start::open;
-use crate::shard::turn::access::AccessMaintenance;
-use crate::shard::turn::cache::CacheMaintenance;
-use crate::shard::turn::layout::HostedGroups;
-use crate::shard::turn::leaders::Leadership;
-use crate::shard::turn::level::{LevelChanges, level_on_disk};
-use crate::shard::turn::nodes::{RAFT_TICK, groups_of_shard};
-use crate::shard::turn::requests::Intake;
+use crate::shard::storage::Storage;
 use crate::shard::turn::serving::Serving;
 use hutong_protocol::model::ids::{CATALOG_SHARD, DIALED_CONNECTION, RaftGroupId};
-use hutong_protocol::model::time::{Now, Time};
+use hutong_protocol::model::time::Now;
 
 pub mod api;
 pub mod boundary;
@@ -75,77 +54,30 @@ pub use boundary::{input, message, output};
 /// The part of the broker that runs on one CPU.
 pub struct Shard {
     config: ShardConfig,
-    cluster: ClusterView,
+
+    // The owners of the shard's state. Each has a folder, whose first comment says what else its
+    // code may change.
+    peers: Peers,
     groups: RaftGroups,
-    control: CatalogControl,
-    connections: Connections,
-    sessions: Sessions,
-    quotas: Quotas,
-    access: AccessMaintenance,
-    produce: ProduceState,
-    fetches: Fetches,
-    repairs: Repairs,
-    /// The scheduler of each Raft group's jobs on dense files.
-    settling: BTreeMap<RaftGroupId, storage::settle::Scheduler>,
-    admin_requests: AdminRequests,
-    producer_ids: ProducerIds,
-    consumer_groups: ConsumerGroups,
-    transactions: Transactions,
-    shares: Shares,
-    moves: Moves,
-    schemas: turn::schemas::SchemaRequests,
-    /// The size of this node's disk, when it was last measured.
-    disk_space: Option<input::DiskSpace>,
-    maintenance: Maintenance,
-    early_purges: turn::trash::EarlyPurges,
-    cache: CacheMaintenance,
-    read_barrier: ReadBarrier,
-    clocks: Clocks,
-    /// Only shard 0 uses `confirmations`, `catalog_lag`, `links`, `reports`, `growth` and
-    /// `balancer`.
-    confirmations: Confirmations,
-    catalog_lag: CatalogLag,
-    links: Links,
-    reports: Reports,
-    growth: turn::growth::Growth,
-    balancer: turn::balancer::Balancer,
-    /// When this shard next reports the sizes of its groups.
-    next_report: Time,
-    traffic: PartitionTraffic,
-    /// When this node next sends gossip to the other nodes.
-    next_gossip: Time,
-    time_slices: turn::time_slices::TimeSlices,
-    random: Random,
-    metrics: ShardMetrics,
+    cluster: Cluster,
+    storage: Storage,
+    /// `Some` on shard 0 alone.
+    control_plane: Option<ControlPlane>,
+    clients: Clients,
+    apis: Apis,
+
     /// Events for the next turn, with their arrival times. The events of connections aren't here:
     /// each connection queues its own.
     inputs: VecDeque<(Now, Input)>,
     outputs: VecDeque<Output>,
-    workspace: Workspace,
-    /// The connections to shards of other nodes.
-    peers: Peers,
-    /// When Raft's clock ticks next.
-    next_tick: Time,
-    leadership: Leadership,
-    hosted_groups: HostedGroups,
-    backups: turn::admin_calls::Backups,
-    level: LevelChanges,
-    floor: turn::floor::FloorRise,
-    options: turn::first_settings::OptionsOffer,
-    serving: Serving,
+    /// The effects of the entries that this turn has applied.
     events: Vec<(GroupIndex, LogEvent)>,
-    intake: Intake,
+    workspace: Workspace,
+    metrics: ShardMetrics,
+    serving: Serving,
     state: State,
     /// Whether this turn has left work undone. The next turn is then due at once.
     again: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    Starting,
-    Serving,
-    Stopping,
-    Stopped,
 }
 
 impl Shard {
@@ -159,7 +91,7 @@ impl Shard {
         source: &mut dyn SegmentSource,
         now: Now,
     ) -> Result<Shard, String> {
-        let hosted_groups = HostedGroups::new(config.journal_cache_bytes);
+        let recent_cache_bytes = config.journal_cache_bytes;
         config.journal_cache_bytes /= files.len().max(1);
         let mut groups = Vec::with_capacity(files.len());
         let mut catalog = Catalog::new(config.groups, &config.formed, config.formed_level);
@@ -175,59 +107,22 @@ impl Shard {
         if config.shard == CATALOG_SHARD {
             peers.at_level(level_on_disk(&catalog, &groups));
         }
-        let floor = turn::floor::FloorRise::new(&catalog, config.node, now.time);
+
         let scrub_seed = Random::new(config.seed).next_u64();
         Ok(Shard {
-            cluster: ClusterView::new(&config),
-            groups: RaftGroups::new(config.shard, config.shards, groups),
-            control: CatalogControl::new(catalog),
-            connections: Connections::new(config.connections_max_idle),
-            sessions: Sessions::new(&config.access),
-            quotas: Quotas::default(),
-            access: AccessMaintenance::default(),
-            produce: ProduceState::default(),
-            fetches: Fetches::new(&config.memory, config.seed ^ now.wallclock.0 as u64),
-            repairs: Repairs::new(config.scrub_bytes_per_second, scrub_seed, now.time),
-            settling: BTreeMap::new(),
-            admin_requests: AdminRequests::default(),
-            producer_ids: ProducerIds::new(config.seed),
-            consumer_groups: ConsumerGroups::default(),
-            transactions: Transactions::default(),
-            shares: Shares::new(),
-            moves: Moves::default(),
-            schemas: Default::default(),
-            disk_space: None,
-            maintenance: Maintenance::new(now.time, config.retention_interval),
-            early_purges: turn::trash::EarlyPurges::default(),
-            cache: CacheMaintenance::new(now.time),
-            read_barrier: ReadBarrier::new(&config, now.time),
-            clocks: Clocks::default(),
-            confirmations: Confirmations::default(),
-            catalog_lag: CatalogLag::default(),
-            links: Links::default(),
-            reports: Reports::new(config.segment_bytes),
-            growth: Default::default(),
-            balancer: Default::default(),
-            next_report: now.time,
-            traffic: PartitionTraffic::default(),
-            next_gossip: now.time,
-            time_slices: Default::default(),
-            random: Random::new(config.seed),
-            metrics: ShardMetrics::default(),
+            peers,
+            groups: RaftGroups::new(config.shard, config.shards, groups, now.time),
+            cluster: Cluster::new(&config, catalog, recent_cache_bytes, now.time),
+            storage: Storage::new(&config, scrub_seed, now.time),
+            control_plane: ControlPlane::new(&config),
+            clients: Clients::new(&config),
+            apis: Apis::new(&config, now),
             inputs: VecDeque::new(),
             outputs,
-            workspace: Workspace::default(),
-            peers,
-            next_tick: now.time + RAFT_TICK,
-            leadership: Leadership::new(now.time),
-            backups: Default::default(),
-            hosted_groups,
-            level: LevelChanges::default(),
-            floor,
-            options: Default::default(),
-            serving: Serving::default(),
             events: Vec::new(),
-            intake: Intake::default(),
+            workspace: Workspace::default(),
+            metrics: ShardMetrics::default(),
+            serving: Serving::default(),
             state: State::Starting,
             again: true,
             config,
@@ -242,31 +137,35 @@ impl Shard {
                 self.peers.on_opened(connection, now.time);
             }
             Input::ConnectionOpened { connection, host, listener } => {
-                self.accept(connection, host, listener, now);
+                self.admission().accept(connection, host, listener, now);
             }
-            Input::Secured { connection, peer } => self.on_secured(connection, &peer, now),
+            Input::Secured { connection, peer } => {
+                self.admission().on_secured(connection, &peer, now)
+            }
             Input::CertificateRefused { connection, why } => {
-                self.on_certificate_refused(connection, &why, now);
+                self.admission().on_certificate_refused(connection, &why, now);
             }
             Input::Frames { connection, frames } if self.peers.is_link(connection) => {
                 self.peers.on_frames(connection, frames, now.time);
             }
-            Input::Frames { connection, frames } => self.connections.received(connection, frames),
-            Input::Receiving { connection } => self.connections.receiving(connection),
+            Input::Frames { connection, frames } => {
+                self.clients.connections.received(connection, frames)
+            }
+            Input::Receiving { connection } => self.clients.connections.receiving(connection),
             Input::Sent { connection, bytes } if self.peers.is_link(connection) => {
                 self.peers.on_sent(connection, bytes);
             }
-            Input::Sent { connection, bytes } => self.connections.sent(connection, bytes),
+            Input::Sent { connection, bytes } => self.clients.connections.sent(connection, bytes),
             Input::DialFailed { connection, reason } => {
                 self.peers.on_dial_failed(connection, &reason, now.time);
             }
             Input::ConnectionClosed { connection } => {
                 self.peers.on_closed(connection);
-                self.fetches.on_connection_closed(connection);
-                self.shares.on_connection_closed(connection);
-                self.connections.closed(connection);
+                self.apis.fetches.on_connection_closed(connection);
+                self.apis.shares.on_connection_closed(connection);
+                self.clients.connections.closed(connection);
                 self.login(now).on_closed(connection);
-                self.quotas.closed(connection);
+                self.clients.quotas.closed(connection);
             }
             input => self.inputs.push_back((now, input)),
         }
@@ -284,7 +183,7 @@ impl Shard {
 
     /// This shard's copy of the catalog.
     pub fn catalog(&self) -> &Catalog {
-        &self.control.catalog
+        &self.cluster.control.catalog
     }
 
     /// The groups that run on this shard.

@@ -14,6 +14,7 @@
 //! - `ends`: where partitions begin and end, for other nodes and the metrics
 //! - `files`: a backup's questions about the files of a group
 //! - `schemas`: the requests of the schema registry, and the batches that are checked against it
+//! - `state`: whether a shard starts, serves clients, or stops
 //! - `disk_user`: the kinds of work that share the disk
 //! - `log_limiter`: keeps a fault that lasts from filling the log
 
@@ -33,3 +34,4 @@ pub mod message;
 pub mod output;
 pub mod request_ids;
 pub mod schemas;
+pub(crate) mod state;

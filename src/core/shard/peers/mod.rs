@@ -12,6 +12,8 @@
 //! handshake, both sides send requests whenever they like (`duplex`), without waiting for earlier
 //! answers.
 //!
+//! `Peers` owns the connections. Its code changes no other part of the shard.
+//!
 //! - `kinds`: the list of all requests between nodes. A new request begins with a line here
 //! - `wire`: encodes and decodes the messages between nodes
 //! - `fields`: the fields that many messages have

@@ -4,10 +4,17 @@
 //! marks it as changed, like a dirty flag, and the turn then processes it. So no caller has to
 //! remember to do that.
 
+use std::time::Duration;
+
 use crate::coordinator::Coordinator;
 use crate::shard::log::request_queue::Backlog;
 use crate::shard::replication::{Activity, RaftGroup};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_group};
+use hutong_protocol::model::time::Time;
+
+/// How often Raft's clock ticks. A leader sends a message every tick. A follower that hears nothing
+/// for 10 to 20 ticks becomes a candidate.
+pub(crate) const RAFT_TICK: Duration = Duration::from_millis(30);
 
 /// The index of a group among those of its shard. It changes when a group is added or removed, so
 /// it must not be kept beyond a phase of the turn. Keep a `RaftGroupId` instead.
@@ -22,12 +29,16 @@ pub struct RaftGroups {
     /// The index of each group in `groups`. This list is indexed by the group's id, so that a
     /// request finds its group without a division.
     places: Vec<Option<u32>>,
+    /// When Raft's clock ticks next.
+    pub(crate) next_tick: Time,
 }
 
 impl RaftGroups {
     /// Creates the list of a shard's groups.
-    pub fn new(shard: ShardId, shards: u16, groups: Vec<RaftGroup>) -> RaftGroups {
-        let mut made = RaftGroups { shard, shards, groups: Vec::new(), places: Vec::new() };
+    pub fn new(shard: ShardId, shards: u16, groups: Vec<RaftGroup>, now: Time) -> RaftGroups {
+        let next_tick = now + RAFT_TICK;
+        let mut made =
+            RaftGroups { shard, shards, groups: Vec::new(), places: Vec::new(), next_tick };
         groups.into_iter().for_each(|group| made.insert(group));
         made
     }

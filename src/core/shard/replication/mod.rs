@@ -4,8 +4,12 @@
 //! date. It sends entries from its journal (`catch_up`), or a snapshot if the journal no longer has
 //! them (`snapshot_transfer`).
 //!
+//! The owner of this state, and of that in `log/`, is `groups::RaftGroups`. Its code may also
+//! change the peers.
+//!
 //! - `groups`: the groups of a shard, and which of them take part in a turn
 //! - `follow`: handles the leader's messages, and carries out what Raft asks for
+//! - `messages`: passes Raft's messages between the groups and the connections to other nodes
 //! - `checksum_chain`: the checksum chain, which tells the log's entries from truncated ones that
 //!   are still on disk
 //! - `feed`: reads the journal for a member that is behind
@@ -49,6 +53,7 @@ pub mod follow;
 pub mod groups;
 mod in_sync;
 mod member_lags;
+pub(crate) mod messages;
 mod readers;
 mod slow_disk;
 pub mod snapshot_transfer;

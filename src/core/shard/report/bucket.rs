@@ -38,16 +38,20 @@ impl Shard {
     /// The cluster's facts for the threads that maintain the bucket. `None` until the shard's
     /// catalog is complete.
     pub fn bucket_facts(&self) -> Option<BucketFacts> {
-        let catalog = &self.control.catalog;
+        let catalog = &self.cluster.control.catalog;
         let first = self.groups.get(CATALOG_GROUP);
-        self.control.has_catalog().then(|| BucketFacts {
+        self.cluster.control.has_catalog().then(|| BucketFacts {
             hello: self.peers.hello.clone(),
             layout: catalog.layout().clone(),
             config: catalog.broker_config().bucket,
             owner: first.and_then(|group| group.log.stores.packs.owner),
             is_controller: first.is_some_and(|group| group.log.is_serving()),
-            at: self.clocks.own.time,
-            confirmed_at: self.read_barrier.proof(self.clocks.own).map(|proof| proof.at()),
+            at: self.storage.clocks.own.time,
+            confirmed_at: self
+                .storage
+                .read_barrier
+                .proof(self.storage.clocks.own)
+                .map(|proof| proof.at()),
         })
     }
 }

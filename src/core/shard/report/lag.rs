@@ -81,7 +81,8 @@ impl Shard {
                 let is_first = is_first && id == from.consumer_group;
                 let key = if is_first { from.key } else { FirstKey(0) };
                 let members = members_of(coordinator, id, stored);
-                let next = part.add(&self.control.catalog, id, members, stored, key, &mut room);
+                let next =
+                    part.add(&self.cluster.control.catalog, id, members, stored, key, &mut room);
                 if let Some(key) = next {
                     part.next =
                         Some(OffsetsFrom { raft_group, consumer_group: id.to_owned(), key });
@@ -99,8 +100,8 @@ impl Shard {
     pub fn ends(&self, group: RaftGroupId, from: u32) -> Result<EndsPart, Option<(String, u16)>> {
         // A group that is still installing a snapshot has no partitions yet.
         let Some(group) = self.groups.get(group).filter(|group| !group.is_installing()) else {
-            let leader = self.cluster.leader(group);
-            return Err(leader.and_then(|(broker, _)| self.cluster.address_for_nodes(broker)));
+            let leader = self.cluster.view.leader(group);
+            return Err(leader.and_then(|(broker, _)| self.cluster.view.address_for_nodes(broker)));
         };
         let slots = group.log.partitions.slot_count() as u32;
         let until = slots.min(from.saturating_add(METRICS_PART_MAX as u32));

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
+use crate::shard::Shard;
+use crate::shard::boundary::state::State;
 use crate::shard::counters::{AccessMetrics, ApiTraffic, DiskReader, FetchMetrics, Stages};
 use crate::shard::log::settled::SettledMetrics;
 use crate::shard::peers::PeerMetrics;
@@ -11,7 +13,6 @@ use crate::shard::repair::RepairMetrics;
 use crate::shard::repair::scrub::Scrub;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::snapshot_transfer::transfers::SnapshotMetrics;
-use crate::shard::{Shard, State};
 pub use crate::transactions::Numbers as TransactionNumbers;
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -177,13 +178,13 @@ impl Shard {
         for group in self.groups.iter() {
             stages.add(&group.log.metrics.stages);
         }
-        let traffic = &self.connections.traffic;
-        let layout = if self.config.shard.0 == 0 { self.control.layout() } else { None };
+        let traffic = &self.clients.connections.traffic;
+        let layout = if self.config.shard.0 == 0 { self.cluster.control.layout() } else { None };
         let real = layout.filter(|layout| layout.has_racks()).map(|planned| {
             let mut real = planned.clone();
             for (group, place) in planned.group_ids().zip(&mut real.groups) {
                 if !planned.is_given_up(group) {
-                    place.nodes = self.cluster.voters(group);
+                    place.nodes = self.cluster.view.voters(group);
                 }
             }
             real
@@ -191,25 +192,31 @@ impl Shard {
         let racks = real.iter().flat_map(|layout| layout.stopped_by_rack());
         let nodes = layout.into_iter().flat_map(|layout| layout.nodes.keys().copied());
         let others = nodes.filter(|node| *node != self.config.node);
-        let (state, catalog) = (self.config.bucket, &self.control.catalog);
-        let bucket = self.admin_requests.bucket_health(state, catalog, &self.groups);
+        let (state, catalog) = (self.config.bucket, &self.cluster.control.catalog);
+        let bucket = self.apis.admin_requests.bucket_health(state, catalog, &self.groups);
         ShardNumbers {
             bucket_problems: bucket.problems.len(),
-            leader_moves: self.balancer.leader_count,
-            partition_moves: self.balancer.partition_count,
+            leader_moves: self
+                .control_plane
+                .as_ref()
+                .map_or(0, |plane| plane.balancer.leader_count),
+            partition_moves: self
+                .control_plane
+                .as_ref()
+                .map_or(0, |plane| plane.balancer.partition_count),
             others: others.map(|node| (node, self.peers.is_up(node))).collect(),
             racks: racks.map(|(rack, groups)| (rack.to_owned(), groups.len())).collect(),
             serving: self.state == State::Serving,
             is_out_of_date: self.is_out_of_date(),
-            proof_wait: self.read_barrier.waited(self.connections.now()),
-            connections: self.connections.count(),
-            held_connections: self.intake.queue_waiters.len(),
-            unsent_bytes: self.connections.unsent_bytes(),
-            reads_under_way: self.fetches.jobs(),
+            proof_wait: self.storage.read_barrier.waited(self.clients.connections.now()),
+            connections: self.clients.connections.count(),
+            held_connections: self.clients.queue_waiters.len(),
+            unsent_bytes: self.clients.connections.unsent_bytes(),
+            reads_under_way: self.apis.fetches.jobs(),
             bad_requests: self.metrics.bad_requests,
             access: AccessMetrics {
-                throttled: self.quotas.throttled,
-                authorizer: self.control.catalog.access().authorizer,
+                throttled: self.clients.quotas.throttled,
+                authorizer: self.cluster.control.catalog.access().authorizer,
                 ..self.metrics.access
             },
             apis: traffic.by_api().collect(),
@@ -217,11 +224,11 @@ impl Shard {
                 .errors()
                 .map(|(api, error, count)| ErrorCount { api, error: error.name(), count })
                 .collect(),
-            fetch: self.fetches.metrics(),
+            fetch: self.apis.fetches.metrics(),
             cache: self.cache_numbers(),
-            repairs: self.repairs.metrics,
-            scrub_rounds: self.repairs.scrub.rounds,
-            scrub_bytes: self.repairs.scrub.bytes,
+            repairs: self.storage.repairs.metrics,
+            scrub_rounds: self.storage.repairs.scrub.rounds,
+            scrub_bytes: self.storage.repairs.scrub.bytes,
             peers: self.peers.count_up(),
             peer_requests: self.peers.count_unanswered(),
             peer_bytes: self.peers.metrics,
@@ -229,20 +236,24 @@ impl Shard {
                 ("queue", stages.queue),
                 ("flush", stages.flush),
                 ("commit", stages.commit),
-                ("order", self.connections.order_stage().clone()),
+                ("order", self.clients.connections.order_stage().clone()),
                 ("total", stages.total),
             ],
-            groups: self.groups.iter().map(|group| group.numbers(&self.repairs.scrub)).collect(),
+            groups: self
+                .groups
+                .iter()
+                .map(|group| group.numbers(&self.storage.repairs.scrub))
+                .collect(),
         }
     }
 
     fn cache_numbers(&self) -> CacheNumbers {
-        let used = self.cache_use(self.connections.now());
+        let used = self.cache_use(self.clients.connections.now());
         CacheNumbers {
             bytes: used.recent_bytes + used.older_bytes,
-            limit_bytes: self.hosted_groups.recent_cache_bytes + used.older_bytes_max,
+            limit_bytes: self.cluster.hosted_groups.recent_cache_bytes + used.older_bytes_max,
             covers: used.covers,
-            disk_readers: self.fetches.disk_readers(),
+            disk_readers: self.apis.fetches.disk_readers(),
         }
     }
 

@@ -67,10 +67,10 @@ impl Shard {
             let first = if log.id == from.raft_group { from } else { QueuesFrom::START };
             log.stores.queues.ids_from(first.queue).map(move |id| (log, id))
         });
-        let now = Now { time: self.connections.now(), wallclock };
+        let now = Now { time: self.clients.connections.now(), wallclock };
         let mut part = QueuesPart::default();
         for (log, id) in places.by_ref().take(METRICS_PART_MAX) {
-            let Some(spot) = Spot::of_queue(&self.control.catalog, id) else { continue };
+            let Some(spot) = Spot::of_queue(&self.cluster.control.catalog, id) else { continue };
             let Some(state) = spot.state(log, now) else { continue };
             let live = log.leaders.queues.leader.as_ref().and_then(|leader| leader.live(id));
             let sum = part.sums.entry((spot.group.to_owned(), spot.topic.name.to_string()));

@@ -38,7 +38,12 @@ impl Shard {
             groups_led: numbers.groups.iter().filter(|group| group.leads).count() as u64,
             groups_full: numbers.groups.iter().filter(|group| group.disk_full).count() as u64,
             bucket_problems: numbers.bucket_problems as u64,
-            balancer_moves: self.balancer.moves.iter().cloned().collect(),
+            balancer_moves: self
+                .control_plane
+                .iter()
+                .flat_map(|plane| &plane.balancer.moves)
+                .cloned()
+                .collect(),
             ..ShardStats::ZERO
         };
         for (name, durations) in &numbers.stages {
@@ -53,21 +58,25 @@ impl Shard {
 
     /// The other nodes as this shard knows them. `None` until the shard knows its cluster.
     pub fn surroundings(&self) -> Option<Surroundings> {
-        let (access, layout) = (self.control.catalog.access(), self.control.catalog.layout());
+        let (access, layout) =
+            (self.cluster.control.catalog.access(), self.cluster.control.catalog.layout());
         let in_state = |state: NodeState| {
             let nodes = layout.nodes.iter().filter(|(_, node)| node.state == state);
             Vec::from_iter(nodes.map(|(id, _)| *id))
         };
         let others =
-            self.cluster.addresses().iter().filter(|address| address.node != self.config.node);
-        self.control.has_catalog().then(|| Surroundings {
-            others: others.filter(|address| self.cluster.is_up(address.node)).cloned().collect(),
-            down: self.cluster.down(),
+            self.cluster.view.addresses().iter().filter(|address| address.node != self.config.node);
+        self.cluster.control.has_catalog().then(|| Surroundings {
+            others: others
+                .filter(|address| self.cluster.view.is_up(address.node))
+                .cloned()
+                .collect(),
+            down: self.cluster.view.down(),
             drained: in_state(NodeState::Draining),
             leaving: in_state(NodeState::Leaving),
             holders: layout.groups.iter().map(|place| place.nodes.clone()).collect(),
             acls_name_hosts: access.authorizer && access.acls.names_hosts(),
-            rack_warning: layout.rack_warning(|| self.control.catalog.pinned_groups()),
+            rack_warning: layout.rack_warning(|| self.cluster.control.catalog.pinned_groups()),
         })
     }
 }

@@ -74,11 +74,12 @@ impl Shard {
             (first..group.log.partitions.slot_count() as u32).map(move |slot| (group, slot))
         });
         let mut topics: BTreeMap<&str, TopicSize> = BTreeMap::new();
-        let (trash, mut trash_bytes) = (self.control.catalog.trash(), 0);
+        let (trash, mut trash_bytes) = (self.cluster.control.catalog.trash(), 0);
         for (group, slot) in places.by_ref().take(METRICS_PART_MAX) {
             let Some(partition) = group.log.partitions.get(PartitionSlot(slot)) else { continue };
             let kept = group.log.kept(partition);
-            let Some((topic, _)) = self.control.catalog.live_partition(partition.key) else {
+            let Some((topic, _)) = self.cluster.control.catalog.live_partition(partition.key)
+            else {
                 trash_bytes += trash.partition(partition.key).map_or(0, |_| kept.bytes);
                 continue;
             };

@@ -3,10 +3,13 @@
 
 use std::time::Duration;
 
+use crate::metadata::Command;
 use crate::shard::Shard;
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::log::entry::LogEvent;
 use crate::shard::log::states::StateKind;
+use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::Now;
 
 impl Shard {
@@ -17,19 +20,25 @@ impl Shard {
         for (index, event) in events.drain(..) {
             match event {
                 LogEvent::Committed { partition, bytes } => {
-                    self.fetches.on_committed(partition, bytes);
+                    self.apis.fetches.on_committed(partition, bytes);
                     // Batches that a move copies into this group don't count as client traffic.
-                    if self.traffic.is_on()
+                    if self.cluster.traffic.is_on()
                         && !self.groups.at(index).log.stores.moves.is_copying(partition)
                     {
-                        self.traffic.add(partition, bytes);
+                        self.cluster.traffic.add(partition, bytes);
                     }
-                    self.shares.on_committed(partition);
+                    self.apis.shares.on_committed(partition);
                 }
                 LogEvent::Command { command, request_id } => {
-                    self.produce.deleted_topics.note(&command, &self.control.catalog);
+                    self.apis.produce.deleted_topics.note(&command, &self.cluster.control.catalog);
                     let (groups, outputs) = (&mut self.groups, &mut self.outputs);
-                    self.control.committed(*command, request_id, &self.cluster, groups, outputs);
+                    self.cluster.control.committed(
+                        *command,
+                        request_id,
+                        &self.cluster.view,
+                        groups,
+                        outputs,
+                    );
                 }
                 LogEvent::State { kind: StateKind::ConsumerGroups, batch } => {
                     let coordinator = self.groups.at(index).log.id;
@@ -47,8 +56,8 @@ impl Shard {
                     ..
                 } => {}
                 LogEvent::LogStart { partition, request } => {
-                    self.fetches.on_log_start(partition);
-                    self.shares.on_committed(partition);
+                    self.apis.fetches.on_log_start(partition);
+                    self.apis.shares.on_committed(partition);
                     let group = self.groups.at(index);
                     let log_start = group
                         .log
@@ -60,8 +69,8 @@ impl Shard {
                     }
                     if let Some(request) = request {
                         let (id, part) = (request.request, request.part);
-                        let connections = &mut self.connections;
-                        self.admin_requests.log_start_done(id, part, log_start, connections);
+                        let connections = &mut self.clients.connections;
+                        self.apis.admin_requests.log_start_done(id, part, log_start, connections);
                     }
                 }
             }
@@ -82,61 +91,101 @@ impl Shard {
         // Checkpoints are taken last, because a checkpoint's catalog must include all commands up
         // to its position.
         for index in self.groups.indexes() {
-            self.take_checkpoint(index);
+            if !self.groups.at(index).is_idle() || self.state != State::Serving {
+                self.storage_work().take_checkpoint(index);
+            }
         }
     }
 
     /// Reports finished catalog commands to the requests that wait for them.
     pub(crate) fn carry_out_done(&mut self) {
-        while let Some(done) = self.control.poll_done() {
+        while let Some(done) = self.cluster.control.poll_done() {
             match done.waiter {
                 CommandWaiter::Admin { request, part } => {
-                    let connections = &mut self.connections;
-                    self.admin_requests.command_done(request, part, &done.result, connections);
+                    let connections = &mut self.clients.connections;
+                    self.apis.admin_requests.command_done(request, part, &done.result, connections);
                 }
                 CommandWaiter::ShareGroup { caller, part, raft_group } => {
                     let whose = (caller, part, raft_group);
                     let has_failed = done.result.is_err();
-                    self.consumer_groups.on_share_group_deleted(
+                    self.apis.consumer_groups.on_share_group_deleted(
                         whose,
                         has_failed,
-                        &mut self.connections,
+                        &mut self.clients.connections,
                         &mut self.outputs,
                     );
                 }
                 CommandWaiter::ProducerIds => {
-                    self.producer_ids.on_block(&done.result, &mut self.connections);
+                    self.apis.producer_ids.on_block(&done.result, &mut self.clients.connections);
                 }
                 CommandWaiter::AdminClient(reply) => self.answer_admin_client(reply, &done),
-                CommandWaiter::FirstUser { at } => self.on_first_user(at, &done.result),
-                CommandWaiter::FirstSettings { at } => self.on_first_settings(at, &done.result),
-                CommandWaiter::Floor { at } => self.on_floor_result(at, &done.result),
+                CommandWaiter::FirstUser { at } => self.admission().on_first_user(at, &done.result),
+                CommandWaiter::FirstSettings { at } => {
+                    self.cluster_work().on_first_settings(at, &done.result)
+                }
+                CommandWaiter::Floor { at } => self.upgrade().on_floor_result(at, &done.result),
                 CommandWaiter::Growth { added, shards } => {
-                    self.on_growth(added, shards, &done.result)
+                    if let Some(mut control) = self.controlling() {
+                        control.on_growth(added, shards, &done.result);
+                    }
                 }
                 CommandWaiter::Balancer { command } => {
-                    self.on_balancer_result(command, &done.result)
+                    if let Some(mut control) = self.controlling() {
+                        control.on_balancer_result(command, &done.result);
+                    }
                 }
                 CommandWaiter::Nobody => {}
             }
         }
-        self.producer_ids.advance(
-            &mut self.control,
-            &self.cluster,
+        self.apis.producer_ids.advance(
+            &mut self.cluster.control,
+            &self.cluster.view,
             &mut self.groups,
-            &mut self.connections,
+            &mut self.clients.connections,
             &mut self.outputs,
         );
     }
 
     /// Continues fetches that have new records.
     pub(crate) fn wake_fetches(&mut self, now: Now) {
-        for key in self.control.take_deleted() {
-            self.fetches.on_deleted(key);
+        for key in self.cluster.control.take_deleted() {
+            self.apis.fetches.on_deleted(key);
             self.follow_trash(key, now);
         }
         let (fetches, mut context) = self.fetching();
         fetches.advance(now.time, &mut context);
-        self.again |= self.fetches.poll_read_index_checks(&mut self.groups);
+        self.again |= self.apis.fetches.poll_read_index_checks(&mut self.groups);
+    }
+
+    /// Updates the shard after the catalog has deleted, purged or restored a partition.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn follow_trash(&mut self, key: PartitionKey, now: Now) {
+        let end = self.cluster.control.catalog.live_partition(key).and_then(|(topic, number)| {
+            let group = self.groups.get(topic.partitions[number as usize].group)?;
+            Some(group.log.partitions.by_key(key)?.log_end())
+        });
+        self.apis.produce.refused.restored.note(key, end);
+        if matches!(self.cluster.control.catalog.live_partition(key), Some((_, 0))) {
+            self.coordination(now).assign_restored(key);
+        }
+        for purged in std::mem::take(&mut self.cluster.control.purged) {
+            self.storage_work().on_purged(&purged, now);
+        }
+    }
+
+    /// Proposes a command to the catalog. `waiter` gets its result.
+    pub(super) fn propose(&mut self, command: Command, waiter: CommandWaiter) {
+        self.cluster.propose(command, waiter, &mut self.groups, &mut self.outputs);
+    }
+
+    /// Proposes commands for whose results nobody waits. Returns whether there were any.
+    pub(super) fn propose_all(&mut self, commands: impl IntoIterator<Item = Command>) -> bool {
+        let mut proposes = false;
+        for command in commands {
+            self.propose(command, CommandWaiter::Nobody);
+            proposes = true;
+        }
+        proposes
     }
 }

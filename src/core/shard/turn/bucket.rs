@@ -1,4 +1,5 @@
-//! The part of a shard's turn that handles events from the bucket (tiered storage).
+//! Routes the events from the bucket (tiered storage) to the schedulers, the fetches and the
+//! backups.
 
 use crate::packs::Record;
 use crate::shard::Shard;
@@ -19,12 +20,12 @@ impl Shard {
     pub(super) fn on_bucket(&mut self, event: BucketEvent, now: Now) {
         match event {
             BucketEvent::Put { name, result } => {
-                _ = self.settle(name.group, now, |scheduler, context| {
+                _ = self.storage_work().settle(name.group, now, |scheduler, context| {
                     scheduler.tiering.on_put(context, name, result)
                 })
             }
             BucketEvent::Got { name, result } => {
-                _ = self.settle(name.group, now, |scheduler, context| {
+                _ = self.storage_work().settle(name.group, now, |scheduler, context| {
                     scheduler.tiering.on_object(context, name, result)
                 })
             }
@@ -33,7 +34,7 @@ impl Shard {
                 let Some((name, trouble)) = fetches.on_pack_read(read, result, &mut context) else {
                     return;
                 };
-                self.settle(name.group, now, |scheduler, context| match trouble {
+                self.storage_work().settle(name.group, now, |scheduler, context| match trouble {
                     None => context.group.log.settled.packed.on_found(name.number),
                     Some(PackReadFailure::Failure(failure)) => {
                         scheduler.tiering.on_failure(context, name.number, &failure)
@@ -44,33 +45,35 @@ impl Shard {
                 });
             }
             BucketEvent::Checked { name, result } => {
-                _ = self.settle(name.group, now, |scheduler, context| {
+                _ = self.storage_work().settle(name.group, now, |scheduler, context| {
                     scheduler.tiering.on_pack_checked(context, name.number, result)
                 })
             }
             BucketEvent::State(state) => {
                 self.config.bucket = state;
                 for index in self.groups.indexes() {
-                    self.settle(self.groups.at(index).log.id, now, |scheduler, context| {
+                    let group = self.groups.at(index).log.id;
+                    self.storage_work().settle(group, now, |scheduler, context| {
                         scheduler.tiering.on_bucket_state(context)
                     });
                 }
             }
-            BucketEvent::Health(health) => self.admin_requests.bucket = health,
+            BucketEvent::Health(health) => self.apis.admin_requests.bucket = health,
             BucketEvent::DiskIsShort => {
                 for index in self.groups.indexes() {
-                    self.settle(self.groups.at(index).log.id, now, Scheduler::on_short_disk);
+                    let group = self.groups.at(index).log.id;
+                    self.storage_work().settle(group, now, Scheduler::on_short_disk);
                 }
             }
             BucketEvent::NewOwner(owner) => {
-                self.settle(CATALOG_GROUP, now, |scheduler, context| {
+                self.storage_work().settle(CATALOG_GROUP, now, |scheduler, context| {
                     scheduler.tiering.append(context, &Record::Owner(owner))
                 });
             }
-            BucketEvent::WantsBarrierProof => self.want_proof(now.time),
+            BucketEvent::WantsBarrierProof => self.storage_work().want_proof(now.time),
             BucketEvent::AdminCall(bytes) => {
                 if let Ok(call) = AdminCall::decode(&bytes) {
-                    self.obey_backup(&call, OWN_BACKUP, now);
+                    self.api_work().obey_backup(&call, OWN_BACKUP, now);
                 }
             }
         }
@@ -80,10 +83,10 @@ impl Shard {
     /// group's blocks in the bucket, or keeps the loaded list in memory for longer.
     #[inline]
     pub(super) fn load_pack_lists(&mut self, now: Now) {
-        while !self.fetches.cold.groups.is_empty()
-            && let Some(group) = self.fetches.cold.groups.pop_first()
+        while !self.apis.fetches.cold.groups.is_empty()
+            && let Some(group) = self.apis.fetches.cold.groups.pop_first()
         {
-            self.settle(group, now, |scheduler, context| {
+            self.storage_work().settle(group, now, |scheduler, context| {
                 scheduler.tiering.load_list(context, true)
             });
         }

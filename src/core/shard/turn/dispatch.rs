@@ -1,8 +1,18 @@
 //! Dispatches each Kafka request, except Produce, to the handler of its API.
 
+use kafka_protocol::messages::{
+    DeleteGroupsRequest, ListPartitionReassignmentsRequest, TxnOffsetCommitRequest,
+};
+
 use crate::shard::Shard;
 use crate::shard::api::fetch::list_offsets;
+use crate::shard::api::shares::Sharing;
 use crate::shard::api::transactions::Attempt;
+use crate::shard::api::transactions::codes::protocol_of;
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::output::Output;
+use crate::shard::boundary::request_ids::RequestContext;
+use crate::transactions::Protocol;
 use hutong_protocol::kafka::api::Request;
 use hutong_protocol::kafka::share::Flags;
 use hutong_protocol::model::time::Now;
@@ -14,10 +24,10 @@ impl Shard {
         let Attempt { request_context, frame, .. } = attempt;
         match request {
             Request::Fetch(request) => {
-                self.connections.note_reader(request_context, frame);
+                self.clients.connections.note_reader(request_context, frame);
                 let (fetches, mut context) = self.fetching();
                 fetches.on_fetch(time, request_context, &request, &mut context);
-                self.fetches.hurry_followers(&mut self.groups);
+                self.apis.fetches.hurry_followers(&mut self.groups);
             }
             Request::ListOffsets(request) => {
                 let (fetches, mut context) = self.fetching();
@@ -36,12 +46,12 @@ impl Shard {
             Request::InitProducerId(request) => match &request.transactional_id {
                 Some(id) => self.transacting(now).init(attempt, id, &request),
                 None => {
-                    let rights = self.sessions.rights(&self.control.catalog);
-                    self.producer_ids.on_request(
+                    let rights = self.clients.sessions.rights(&self.cluster.control.catalog);
+                    self.apis.producer_ids.on_request(
                         time,
                         request_context,
                         rights,
-                        &mut self.connections,
+                        &mut self.clients.connections,
                     );
                 }
             },
@@ -114,7 +124,7 @@ impl Shard {
                 self.shares(now).describe_share_groups(request_context, &request)
             }
             Request::ShareFetch(request) => {
-                self.connections.note_reader(request_context, frame);
+                self.clients.connections.note_reader(request_context, frame);
                 self.shares(now).share_fetch(
                     request_context,
                     Flags::of(&request_context.header, frame),
@@ -219,5 +229,64 @@ impl Shard {
                 self.list_moves(now, request_context, &request)
             }
         }
+    }
+
+    /// The handler for a request of a share group. If share groups weren't used on this shard yet,
+    /// it first catches up with the groups that the shard leads.
+    fn shares(&mut self, now: Now) -> Sharing<'_> {
+        let mut sharing = self.sharing(now);
+        if !sharing.state.is_used {
+            sharing.follow_leadership();
+        }
+        sharing
+    }
+
+    /// Handles a DeleteGroups request, which may name both consumer groups and share groups.
+    fn delete_groups(
+        &mut self,
+        now: Now,
+        request_context: RequestContext,
+        request: &DeleteGroupsRequest,
+    ) {
+        for (command, waiter) in self.coordination(now).delete_groups(request_context, request) {
+            self.admin(now).note_queue_starts(&command);
+            self.propose(command, waiter);
+        }
+    }
+
+    /// Answers a ListPartitionReassignments request.
+    fn list_moves(
+        &mut self,
+        now: Now,
+        request_context: RequestContext,
+        request: &ListPartitionReassignmentsRequest,
+    ) {
+        let moves = std::mem::take(&mut self.apis.moves);
+        self.admin(now)
+            .list_reassignments(request_context, request, |it, log| moves.progress(it, log));
+        self.apis.moves = moves;
+    }
+
+    /// Handles a TxnOffsetCommit request.
+    fn on_transactional_offsets(
+        &mut self,
+        now: Now,
+        attempt @ Attempt { request_context, .. }: Attempt<'_>,
+        request: &TxnOffsetCommitRequest,
+    ) {
+        if protocol_of(&request_context.header) == Protocol::V1
+            && !std::mem::replace(&mut self.cluster.view.must_linger, true)
+        {
+            let tell = |to| Output::SendShard { to, message: ShardMessage::MustLinger };
+            self.outputs.extend(self.cluster.view.other_shards().map(tell));
+        }
+        let admitted = match self.coordination(now).may_stage(request_context.version(), request) {
+            Ok(group) => match self.transacting(now).enrol_offsets(attempt, request, group) {
+                Some(number) => number.map(|number| (group, number)),
+                None => return,
+            },
+            Err(code) => Err(code),
+        };
+        self.coordination(now).stage_offsets(request_context, request, admitted);
     }
 }

@@ -5,9 +5,10 @@
 use crate::shard::Shard;
 use crate::shard::boundary::message::{Leader, ShardMessage};
 use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::state::State;
 use crate::shard::log::append;
-use crate::shard::log::entry::{ControlItem, Undecodable};
-use crate::shard::log::outcome::ProduceOutcome;
+use crate::shard::log::erasures::Trust;
+use crate::shard::replication::follow::{GroupWork, Truncated};
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
 use hutong_protocol::model::time::{Now, Time};
@@ -31,43 +32,29 @@ impl Shard {
         let events = &mut self.events;
         let group = self.groups.at_mut(index);
         if let Err(entry) = group.log.apply(now.time, |event| events.push((index, event))) {
-            self.on_undecodable(index, &entry);
+            self.replicating().on_undecodable(index, &entry);
+            self.api_work().fail_waiting(index);
         }
         if self.groups.at_mut(index).accept_handover() {
             self.drive_raft(index, now);
         }
         let group = self.groups.at_mut(index);
-        if group.log.evict_recent(self.cache.limit.bytes > 0, now.time) {
-            self.cache.on_evicted();
+        if group.log.evict_recent(self.storage.cache.limit.bytes > 0, now.time) {
+            self.storage.cache.on_evicted();
         }
-        self.transactions.is_used |= !group.log.stores.transactions.is_empty();
-        self.moves.is_used |= !group.log.stores.moves.fences().is_empty();
+        self.apis.transactions.is_used |= !group.log.stores.transactions.is_empty();
+        self.apis.moves.is_used |= !group.log.stores.moves.fences().is_empty();
         self.release(index, now);
         self.follow_leader(index);
         self.resign(index, now.time);
         self.groups.at_mut(index).log.give_out(&mut self.outputs);
     }
 
-    /// Takes a group out of service on this node, because a committed entry can't be decoded. If
-    /// the node skipped the entry, its replica would differ from those that understand the entry.
-    fn on_undecodable(&mut self, index: GroupIndex, entry: &Undecodable) {
-        let group = self.groups.at_mut(index);
-        group.withdraw();
-        let id = group.log.id;
-        let line = format!(
-            "Raft group {id}: {entry}. It is committed, so this node takes no part in the group \
-             any more. Start the node with the newest release that has run in this cluster"
-        );
-        self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
-        self.refuse_all(index);
-        self.fail_waiting(index);
-    }
-
     /// If this node has stopped leading a group, fails everything that waits for it, so that
     /// clients ask the new leader. This must happen before any response is released. The positions
     /// that responses wait for may belong to entries of another leader by now.
     pub(crate) fn fail_if_deposed(&mut self, index: GroupIndex) {
-        if !self.cluster.has_others() {
+        if !self.cluster.view.has_others() {
             return;
         }
         let group = self.groups.at_mut(index);
@@ -76,56 +63,15 @@ impl Shard {
         } else if group.log.replica.is_leader() || group.log.control.is_empty() {
             return;
         }
-        self.fail_waiting(index);
-    }
-
-    fn fail_waiting(&mut self, index: GroupIndex) {
-        let group = self.groups.at_mut(index);
-        // The request queue is emptied, too. Its requests must not wait until this node leads
-        // again.
-        let mut failed = Vec::new();
-        group.log.pending.fail_all(|response| failed.push(response.answer));
-        let (catalog, outcome) = (&self.control.catalog, ProduceOutcome::Elsewhere);
-        let queued =
-            self.produce.refused.take_from(&mut group.log.queue, catalog, outcome, |_, _| true);
-        failed.extend(queued.into_iter().map(|batch| batch.answer));
-        let control = std::mem::take(&mut group.log.control);
-        let mut produce = self.produce();
-        for answer in failed {
-            produce.answer(answer, outcome);
-        }
-        for item in control {
-            self.lose(item);
-        }
-    }
-
-    /// Fails the request that waits for a control item, because the item was truncated from the
-    /// journal, or can't be appended any more.
-    pub(crate) fn lose(&mut self, item: ControlItem) {
-        match item {
-            ControlItem::Command { request_id, .. } => {
-                self.control.lost(request_id, &self.cluster, &mut self.outputs);
-            }
-            ControlItem::LogStart { request: Some(request), .. } => {
-                let connections = &mut self.connections;
-                let (id, part) = (request.request, request.part);
-                self.admin_requests.log_start_lost(id, part, connections);
-            }
-            ControlItem::LogStart { .. } => {}
-            // The clients that wait for lost records about consumer groups, transactions or queues
-            // are answered in the next turn, which notices that this node no longer leads.
-            ControlItem::State(_) => {}
-            // The new leader makes another change if one is still needed.
-            ControlItem::Members(_) => {}
-        }
+        self.api_work().fail_waiting(index);
     }
 
     fn append(&mut self, index: GroupIndex, now: Now) {
-        let now = self.clocks.for_dates(now);
+        let now = self.storage.clocks.for_dates(now);
         let group = self.groups.at_mut(index);
         let mut refused = Vec::new();
-        let catalog = &self.control.catalog;
-        let (workspace, remembered) = (&mut self.workspace, &mut self.produce.refused);
+        let catalog = &self.cluster.control.catalog;
+        let (workspace, remembered) = (&mut self.workspace, &mut self.apis.produce.refused);
         append::append(&mut group.log, workspace, remembered, catalog, now, |batch, outcome| {
             refused.push((batch.answer, outcome));
         });
@@ -166,11 +112,11 @@ impl Shard {
     pub(crate) fn follow_leader(&mut self, index: GroupIndex) {
         let id = self.groups.at(index).log.id;
         let group = self.groups.at(index);
-        let (node, term) = (self.cluster.node(), group.log.replica.term());
+        let (node, term) = (self.cluster.view.node(), group.log.replica.term());
         if group.log.is_serving() {
             let leader = Leader { node, term };
-            if self.cluster.leading(id) != Some(leader) {
-                self.clocks.remember(group.log.replayed_date, self.cluster.members());
+            if self.cluster.view.leading(id) != Some(leader) {
+                self.storage.clocks.remember(group.log.replayed_date, self.cluster.view.members());
                 self.learn_leader(id, leader);
                 self.peers.tell_leads(id, term);
             }
@@ -185,10 +131,61 @@ impl Shard {
     fn resign(&mut self, index: GroupIndex, now: Time) {
         let group = self.groups.at(index);
         let id = group.log.id;
-        if group.log.replica.is_leader() || !self.cluster.resign(id) {
+        if group.log.replica.is_leader() || !self.cluster.view.resign(id) {
             return;
         }
-        self.fetches.on_resigned(id, now + EARLY_CLIENTS_MAX);
-        self.cluster.tell_shards(&ShardMessage::Resigned { group: id }, &mut self.outputs);
+        self.apis.fetches.on_resigned(id, now + EARLY_CLIENTS_MAX);
+        self.cluster.view.tell_shards(&ShardMessage::Resigned { group: id }, &mut self.outputs);
+    }
+
+    /// Tells a group which of its partitions are compacted.
+    #[inline(always)]
+    pub(super) fn follow_erasures(&mut self, index: GroupIndex) {
+        let group = self.groups.at_quietly(index);
+        if self.state != State::Starting {
+            group.log.settled.erasures.trust = Trust::Current;
+        }
+        group.log.follow_erasures(&self.cluster.control.catalog, &mut self.outputs);
+    }
+
+    /// Carries out a group's pending Raft work: sends messages and entries to the other members,
+    /// writes the vote file, and reacts to truncated or lost entries.
+    pub(crate) fn drive_raft(&mut self, index: GroupIndex, now: Now) {
+        loop {
+            let catalog = &self.cluster.control.catalog;
+            let group = self.groups.at_mut(index);
+            let id = group.log.id;
+            let Some(work) = group.work(now, &|key| catalog.was_deleted(key)) else { return };
+            match work {
+                GroupWork::WriteVote { at, buffer } => {
+                    self.outputs.push_back(Output::WriteVote { group: id, at, buffer });
+                }
+                GroupWork::Send(message) => self.replicating().send_raft(index, &message),
+                GroupWork::Received(answer) => self.replicating().answer_received(answer),
+                GroupWork::Lost(item) => self.api_work().lose(item),
+                GroupWork::Truncated(Truncated { at, first, last }) => {
+                    let line = format!(
+                        "Raft group {id}: entries {first} to {last} were cut off: the leader of \
+                         term {} has others there, and none of these was known to be committed",
+                        group.log.replica.term()
+                    );
+                    self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+                    self.apis.fetches.on_truncated(id, at);
+                }
+                GroupWork::LostEntries(trouble) => {
+                    self.replicating().on_lost_entries(index, trouble)
+                }
+                GroupWork::Differs(why) => {
+                    group.withdraw();
+                    let line = format!(
+                        "Raft group {id}: the journal of this node differs from its leader's: \
+                         {why}. This node takes no part in the group any more. Compare the nodes \
+                         with 'hutong journal verify'"
+                    );
+                    self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
+                    self.replicating().refuse_all(index);
+                }
+            }
+        }
     }
 }

@@ -1,11 +1,17 @@
 //! Handles the events that came since the last turn: disk completions and other shards' messages.
 
+use bytes::Bytes;
+
+use crate::journal::buffer::Buffer;
+use crate::shard::Shard;
 use crate::shard::boundary::input::{Input, IoFailure};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
+use crate::shard::boundary::state::State;
+use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::replication::RaftGroup;
-use crate::shard::{Shard, State};
-use hutong_protocol::model::ids::{RaftGroupId, ReadFor, ShardId, WriteFor};
+use crate::shard::storage::settle::on_rotten;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ReadFor, ShardId, WriteFor};
 use hutong_protocol::model::time::Now;
 
 impl Shard {
@@ -38,14 +44,14 @@ impl Shard {
             },
             Input::DenseRead { read, result } => self.on_dense_read(read, result, now),
             Input::Bucket(event) => self.on_bucket(*event, now),
-            Input::Schemas(input) => self.on_schema_input(*input, now),
+            Input::Schemas(input) => self.api_work().on_schema_input(*input, now),
             Input::JobDone(report) => {
-                self.settle(report.group, now, |scheduler, context| {
+                self.storage_work().settle(report.group, now, |scheduler, context| {
                     scheduler.on_report(context, *report)
                 });
                 // The job may have borrowed entries, which can now be freed.
-                if self.cache.limit.bytes > 0 {
-                    self.cache.check_now();
+                if self.storage.cache.limit.bytes > 0 {
+                    self.storage.cache.check_now();
                 }
             }
             Input::VoteWritten { group, result } => match result {
@@ -53,10 +59,22 @@ impl Shard {
                 Err(failure) => self.fatal(group, "writing the vote", failure),
             },
             Input::SegmentCreated { group, segment, result } => {
-                self.on_segment_created(group, segment, result, now);
+                if result == Err(IoFailure::NoSpace) {
+                    let purge = self.storage_work().empty_trash(now);
+                    self.propose_purges(purge);
+                }
+                if let Err(why) =
+                    self.storage_work().on_segment_created(group, segment, result, now)
+                {
+                    self.fatal(group, "making a segment", IoFailure::Failed(why));
+                }
             }
             Input::CheckpointWritten { group, position, result } => {
-                self.on_checkpoint_written(group, position, result, now);
+                if let Some(index) = self.groups.index(group)
+                    && !self.on_install_checkpoint(index, &result, now)
+                {
+                    self.storage_work().on_checkpoint_written(index, position, result);
+                }
             }
             Input::GroupCreated { group, result } => {
                 self.holding().on_group_created(group, result, now.time)
@@ -65,20 +83,21 @@ impl Shard {
                 self.upgrade().on_directory_marked(level, result)
             }
             Input::DiskMeasured { space } => {
-                self.disk_space = space;
-                self.give_way(now);
+                self.storage.disk_space = space;
+                let purge = self.storage_work().give_way(now);
+                self.propose_purges(purge);
                 self.admin(now).disk_measured(space);
             }
             Input::FilesRead { reply, result } => {
-                self.on_backup_read(reply, result.as_ref().err(), now);
-                self.on_files_read(reply, &result);
+                self.storage_work().on_backup_read(reply, result.as_ref().err(), now);
+                self.api_work().on_files_read(reply, &result);
             }
             Input::LoginChecked { connection, verdict } => {
                 self.login(now).on_checked(connection, verdict)
             }
             Input::CacheLimit(limit) => {
-                self.cache.limit = limit;
-                self.cache.check_now();
+                self.storage.cache.limit = limit;
+                self.storage.cache.check_now();
             }
             Input::Shutdown => {
                 if self.state != State::Stopped {
@@ -97,22 +116,22 @@ impl Shard {
         }
     }
 
-    fn on_message(&mut self, from: ShardId, message: ShardMessage, now: Now) {
+    pub(super) fn on_message(&mut self, from: ShardId, message: ShardMessage, now: Now) {
         if let ShardMessage::Applied { command, .. } = &message {
-            self.produce.deleted_topics.note(command, &self.control.catalog);
+            self.apis.produce.deleted_topics.note(command, &self.cluster.control.catalog);
         }
         match message {
             ShardMessage::Leads { group, leader } => {
-                self.cluster.learn(group, leader);
+                self.cluster.view.learn(group, leader);
             }
             ShardMessage::Resigned { group } => {
-                self.cluster.resign(group);
+                self.cluster.view.resign(group);
             }
             ShardMessage::Node { id, node } => {
                 if !node.is_up {
-                    self.cluster.linger(id, now.time);
+                    self.cluster.view.linger(id, now.time);
                 }
-                self.cluster.learn_node(id, node);
+                self.cluster.view.learn_node(id, node);
             }
             ShardMessage::AskLosses { number, question } => {
                 self.admin(now).tell_shard_of_losses(from, number, &question);
@@ -122,32 +141,46 @@ impl Shard {
                 self.admin(now).tell_quorum(from, request, &groups);
             }
             ShardMessage::Quorum { request, told } => self.admin(now).on_quorum(request, &told),
-            ShardMessage::WantsConfirmation => self.confirmations.want(from),
+            ShardMessage::WantsConfirmation => {
+                if let Some(plane) = &mut self.control_plane {
+                    plane.confirmations.want(from);
+                }
+            }
             ShardMessage::Confirmed { agreed } => self.on_confirmed(agreed, now),
             ShardMessage::NewerCatalog(mark) => self.on_catalog_mark(mark, now.time),
             ShardMessage::Overview(overview) => self.follow_overview(*overview, now.time),
-            ShardMessage::InSync(in_sync) => _ = self.learn_in_sync(&in_sync),
-            ShardMessage::Members { group, told } => _ = self.cluster.learn_members(group, &told),
-            ShardMessage::Report(report) => self.on_report(from, report, now.time),
-            ShardMessage::HasTransactions => self.cluster.has_transactions = true,
-            ShardMessage::MustLinger => self.cluster.must_linger = true,
-            ShardMessage::Leaves { id } => self.cluster.leaves(id, now.time),
-            ShardMessage::Transactions { group, messages } => {
-                self.transactions.on_shard_messages(group, messages);
+            ShardMessage::InSync(in_sync) => _ = self.cluster_work().learn_in_sync(&in_sync),
+            ShardMessage::Members { group, told } => {
+                _ = self.cluster.view.learn_members(group, &told)
             }
-            ShardMessage::Queues { group, message } => self.shares.on_message(group, message, true),
-            ShardMessage::Move { group, message } => self.moves.on_message(group, message, true),
+            ShardMessage::Report(report) => {
+                if let Some(mut control) = self.controlling() {
+                    control.on_report(from, report, now.time);
+                }
+            }
+            ShardMessage::HasTransactions => self.cluster.view.has_transactions = true,
+            ShardMessage::MustLinger => self.cluster.view.must_linger = true,
+            ShardMessage::Leaves { id } => self.cluster.view.leaves(id, now.time),
+            ShardMessage::Transactions { group, messages } => {
+                self.apis.transactions.on_shard_messages(group, messages);
+            }
+            ShardMessage::Queues { group, message } => {
+                self.apis.shares.on_message(group, message, true)
+            }
+            ShardMessage::Move { group, message } => {
+                self.apis.moves.on_message(group, message, true)
+            }
             ShardMessage::Starts { group, message } => {
                 self.coordination(now).on_starts_message(group, &message, true);
             }
             ShardMessage::QuotasSpent { spent } => {
                 for (budget, cost) in spent {
-                    self.quotas.note_spent(budget, cost, now.time);
+                    self.clients.quotas.note_spent(budget, cost, now.time);
                 }
             }
             message => {
-                let (cluster, groups) = (&self.cluster, &mut self.groups);
-                self.control.on_message(from, message, cluster, groups, &mut self.outputs);
+                let (cluster, groups) = (&self.cluster.view, &mut self.groups);
+                self.cluster.control.on_message(from, message, cluster, groups, &mut self.outputs);
                 // The message may have changed the layout. Follow it now, since the requests of
                 // this turn may already name a partition in a new group.
                 self.follow_layout(now);
@@ -175,5 +208,21 @@ impl Shard {
              this node stops; nothing that was acknowledged depends on it{cure}"
         );
         self.outputs.push_back(Output::Fatal { reason });
+    }
+
+    /// Handles a finished read of a dense file's block for consumers, and reports damaged blocks.
+    pub(crate) fn on_dense_read(&mut self, read: u64, result: Result<Buffer, IoFailure>, now: Now) {
+        let (fetches, mut context) = self.fetching();
+        for rotten in fetches.on_block_read(now.time, read, result.ok(), &mut context) {
+            self.storage_work().settle(rotten.group, now, |_, context| {
+                on_rotten(context, rotten.key, &rotten.block)
+            });
+        }
+    }
+
+    /// Takes the bytes that another node has at the location of a damaged entry. They may be a
+    /// different entry, so the repair verifies them.
+    pub fn take_given(&mut self, from: NodeId, place: JournalPlace, entry: Bytes) {
+        self.repair().take_given(from, place, entry);
     }
 }

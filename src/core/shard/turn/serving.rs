@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use crate::shard::Shard;
 use crate::shard::boundary::output::Output;
+use crate::shard::boundary::state::State;
+use crate::shard::cluster::catalog_control::CommandWaiter;
+use crate::shard::cluster::first_settings::Comparison;
 use crate::shard::replication::RaftGroup;
-use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId};
 use hutong_protocol::model::time::{Now, Time};
 
@@ -75,52 +78,58 @@ impl Shard {
         let is_late = |client: &EarlyClient| client.since + EARLY_CLIENTS_MAX <= now.time;
         let late = self.serving.early_clients.partition_point(is_late);
         for EarlyClient { connection, .. } in self.serving.early_clients.drain(..late) {
-            self.connections.close(connection);
+            self.clients.connections.close(connection);
         }
     }
 
     fn start(&mut self, now: Now) {
-        self.rise_to_floor(now.time);
+        self.upgrade().rise_to_floor(now.time);
         let is_current = self.groups.get(CATALOG_GROUP).is_some_and(RaftGroup::is_current);
-        if is_current && !self.control.has_catalog() && !self.is_below_floor() {
-            self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
+        if is_current
+            && !self.cluster.control.has_catalog()
+            && !self.cluster.control.is_below_floor()
+        {
+            self.cluster.control.publish(&self.cluster.view, &mut self.groups, &mut self.outputs);
             // Follow the layout now. The next turn may serve clients before its own phase does.
             self.follow_layout(now);
-            self.hurry_gossip();
+            self.cluster.hurry_gossip();
             // The next turn creates the user of `--bootstrap-user`, and no event may be coming to
             // cause that turn.
-            self.again |= self.lacks_first_user();
+            self.again |= self.admission().lacks_first_user();
         }
-        if !self.control.has_catalog() || self.config.access.must_enable_acls(&self.control.catalog)
+        if !self.cluster.control.has_catalog()
+            || self.config.access.must_enable_acls(&self.cluster.control.catalog)
         {
             return;
         }
         self.offer_options(now);
-        if !self.cluster.has_others() {
-            self.poll_growth(now.time);
+        if !self.cluster.view.has_others()
+            && let Some(mut control) = self.controlling()
+        {
+            control.poll_growth(now.time);
         }
         let until = *self.serving.ready_by.get_or_insert(now.time + OTHERS_MAX);
         // A group that is installing a snapshot isn't waited for: its other members serve it.
         let all_current =
             self.groups.iter().all(|group| group.is_current() || group.is_installing())
-                && self.cluster.is_complete()
-                && !self.lacks_first_user()
-                && !self.growth.is_proposed
-                && !self.options.is_pending;
+                && self.cluster.view.is_complete()
+                && !self.admission().lacks_first_user()
+                && !self.control_plane.as_ref().is_some_and(|plane| plane.growth.is_proposed)
+                && !self.cluster.options.is_pending;
         // The wait is limited, so that a group without a majority doesn't block the other groups.
         if all_current || now.time >= until {
             self.state = State::Serving;
-            self.want_proof(now.time);
+            self.storage_work().want_proof(now.time);
             for EarlyClient { connection, .. } in std::mem::take(&mut self.serving.early_clients) {
-                self.connections.run(connection);
+                self.clients.connections.run(connection);
             }
             self.outputs.push_back(Output::Ready);
         }
     }
 
     fn stop(&mut self) {
-        let alone = !self.cluster.has_others();
-        let is_unmarked = self.is_unmarked();
+        let alone = !self.cluster.view.has_others();
+        let is_unmarked = self.cluster.control.is_unmarked(&self.config);
         let done = self.groups.iter().all(|group| {
             let at_rest = if group.log.is_stuck() {
                 group.log.journal.writes_in_flight() == 0
@@ -139,6 +148,21 @@ impl Shard {
         if done {
             self.state = State::Stopped;
             self.outputs.push_back(Output::Stopped);
+        }
+    }
+
+    /// Proposes the node's options if the catalog lacks them. The shard must have the catalog.
+    #[inline]
+    fn offer_options(&mut self, now: Now) {
+        if self.cluster.must_compare_options(now.time)
+            && let Some(Comparison { keeps_more, command }) =
+                self.cluster_work().compare_options(now)
+        {
+            self.storage.read_barrier.lacks_options = keeps_more;
+            if let Some(command) = command {
+                let waiter = CommandWaiter::FirstSettings { at: now.time };
+                self.propose_for_option("--set", command, waiter, now);
+            }
         }
     }
 }

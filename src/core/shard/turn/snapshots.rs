@@ -1,6 +1,5 @@
-//! The part of a shard's turn that deals with snapshots.
+//! Routes the messages about snapshots, and the work that installing one causes.
 
-use crate::replica::ballot::HeardLeader;
 use crate::shard::Shard;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -13,7 +12,7 @@ use crate::shard::replication::snapshot_transfer::install::{InstallWork, WholeSn
 use crate::shard::start::open;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::time::{Now, Time};
+use hutong_protocol::model::time::Now;
 
 impl Shard {
     /// Handles the status that another node reports for its replica of a group.
@@ -42,14 +41,10 @@ impl Shard {
         take: impl FnOnce(&mut RaftGroup) -> Vec<InstallWork>,
     ) {
         let Some(index) = self.groups.index(group) else {
-            return self.answer_status(reply, ReplicaStatus::Absent);
+            return self.replicating().answer_status(reply, ReplicaStatus::Absent);
         };
         let work = take(self.groups.at_mut(index));
         self.do_install_work(index, work, now);
-    }
-
-    pub(in crate::shard) fn answer_status(&mut self, to: ReplyTo, status: ReplicaStatus) {
-        self.peers.answer(to, |out| status.encode(out));
     }
 
     /// If a group is installing a snapshot, advances the installation and returns true. The group's
@@ -63,30 +58,6 @@ impl Shard {
         self.fail_if_deposed(index);
         self.groups.at_mut(index).log.give_out(&mut self.outputs);
         true
-    }
-
-    /// For each group that is installing a snapshot here: sends the replica's status to the leader
-    /// if the leader has been silent, and reports a full disk.
-    pub(in crate::shard) fn nudge_leaders(&mut self, now: Time) {
-        for group in self.groups.iter_mut().filter(|group| group.is_installing()) {
-            let serving = self
-                .cluster
-                .leading(group.log.id)
-                .map(|leader| HeardLeader { term: leader.term, node: leader.node });
-            let latest =
-                serving.max(group.install.as_ref().and_then(|install| install.ballot.leader));
-            let Some(leader) =
-                latest.map(|leader| leader.node).filter(|node| *node != self.config.node)
-            else {
-                continue;
-            };
-            if group.must_tell_of_full_disk(now) {
-                self.peers.tell_bad_disk(leader, group.log.id, true);
-            }
-            if let Some(status) = group.nudge(now) {
-                self.peers.tell_status(leader, group.log.id, status);
-            }
-        }
     }
 
     /// Handles the result of a checkpoint's write if the group is installing a snapshot, of which
@@ -109,9 +80,11 @@ impl Shard {
         let group = self.groups.at(index).log.id;
         for work in work {
             match work {
-                InstallWork::Answer { to, status } => self.answer_status(to, status),
-                InstallWork::Refuse { to } => self.answer_received(ReceivedAnswer::nothing(to)),
-                InstallWork::Send(message) => self.send_raft(index, &message),
+                InstallWork::Answer { to, status } => self.replicating().answer_status(to, status),
+                InstallWork::Refuse { to } => {
+                    self.replicating().answer_received(ReceivedAnswer::nothing(to))
+                }
+                InstallWork::Send(message) => self.replicating().send_raft(index, &message),
                 InstallWork::WriteVote { at, buffer } => {
                     self.outputs.push_back(Output::WriteVote { group, at, buffer });
                 }
@@ -123,14 +96,14 @@ impl Shard {
                     self.outputs.push_back(Output::Log { level, line });
                 }
                 InstallWork::Cleared => {
-                    self.fetches.on_truncated(group, Position(0));
-                    self.repairs.forget(group);
+                    self.apis.fetches.on_truncated(group, Position(0));
+                    self.storage.repairs.forget(group);
                 }
                 InstallWork::Catalog(catalog) => {
-                    let (cluster, outputs) = (&self.cluster, &mut self.outputs);
-                    self.control.replace(*catalog, cluster, &mut self.groups, outputs);
-                    if !self.control.has_catalog() {
-                        self.control.publish(cluster, &mut self.groups, outputs);
+                    let (cluster, outputs) = (&self.cluster.view, &mut self.outputs);
+                    self.cluster.control.replace(*catalog, cluster, &mut self.groups, outputs);
+                    if !self.cluster.control.has_catalog() {
+                        self.cluster.control.publish(cluster, &mut self.groups, outputs);
                     }
                 }
                 InstallWork::Installed => self.finish_install(index, now),
@@ -151,21 +124,21 @@ impl Shard {
         group.snapshots.metrics.received += 1;
         let status = group.status();
         if replies.is_empty()
-            && let Some(leader) = self.cluster.leading(id)
+            && let Some(leader) = self.cluster.view.leading(id)
         {
             self.peers.tell_status(leader.node, id, status);
         }
         for to in replies {
-            self.answer_status(to, status);
+            self.replicating().answer_status(to, status);
         }
         let line = format!("Raft group {id}: {line}");
         self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
         match catalog {
             Some(catalog) if id == CATALOG_GROUP => {
-                let (cluster, outputs) = (&self.cluster, &mut self.outputs);
-                self.control.replace(catalog, cluster, &mut self.groups, outputs);
+                let (cluster, outputs) = (&self.cluster.view, &mut self.outputs);
+                self.cluster.control.replace(catalog, cluster, &mut self.groups, outputs);
             }
-            _ => self.control.adopt_partitions(&mut self.groups),
+            _ => self.cluster.control.adopt_partitions(&mut self.groups),
         }
         self.again = true;
     }

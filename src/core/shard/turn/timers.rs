@@ -1,8 +1,9 @@
 //! The table of a shard's timers. Each part keeps its own deadlines, and a phase of the turn acts
 //! on them. A deadline that is missing here is only noticed when an event causes a turn.
 
+use crate::shard::Shard;
+use crate::shard::boundary::state::State;
 use crate::shard::log::Log;
-use crate::shard::{Shard, State};
 use hutong_protocol::model::time::Time;
 
 impl Shard {
@@ -26,53 +27,55 @@ impl Shard {
     fn timers(&self) -> [Option<Time>; 20] {
         [
             // Clients
-            self.connections.next_deadline(),
-            self.access.deadline,
-            match self.produce.has_waiters {
+            self.clients.connections.next_deadline(),
+            self.clients.access.deadline,
+            match self.apis.produce.has_waiters {
                 true => Some(earliest([
-                    self.produce.next_deadline(),
-                    self.produce.held.next_deadline(),
-                    self.schemas.next_deadline(),
+                    self.apis.produce.next_deadline(),
+                    self.apis.produce.held.next_deadline(),
+                    self.apis.schemas.next_deadline(),
                 ])),
                 false => None,
             },
-            self.fetches.next_deadline(),
-            self.admin_requests.next_deadline(),
-            self.producer_ids.next_deadline(),
-            self.consumer_groups.next_deadline(&self.groups),
-            match self.transactions.is_used {
-                true => self.transactions.next_deadline(&self.groups, self.state == State::Serving),
+            self.apis.fetches.next_deadline(),
+            self.apis.admin_requests.next_deadline(),
+            self.apis.producer_ids.next_deadline(),
+            self.apis.consumer_groups.next_deadline(&self.groups),
+            match self.apis.transactions.is_used {
+                true => {
+                    self.apis.transactions.next_deadline(&self.groups, self.state == State::Serving)
+                }
                 false => None,
             },
-            match self.shares.is_used && self.state == State::Serving {
-                true => Some(self.shares.next_deadline(&self.groups)),
+            match self.apis.shares.is_used && self.state == State::Serving {
+                true => Some(self.apis.shares.next_deadline(&self.groups)),
                 false => None,
             },
             // Moves
-            match self.moves.is_used && self.state == State::Serving {
-                true => Some(self.moves.next_deadline()),
+            match self.apis.moves.is_used && self.state == State::Serving {
+                true => Some(self.apis.moves.next_deadline()),
                 false => None,
             },
             // Disks
-            self.repairs.next_deadline(),
-            Some(self.maintenance.next()),
-            self.time_slices.deadline(),
-            self.cache.due,
+            self.storage.repairs.next_deadline(),
+            Some(self.storage.maintenance.next()),
+            self.storage.time_slices.deadline(),
+            self.storage.cache.due,
             // The cluster
-            match self.cluster.has_others() {
+            match self.cluster.view.has_others() {
                 true => (self.state != State::Stopped).then(|| {
-                    self.peers.next_deadline().into_iter().fold(self.next_tick, Time::min)
+                    self.peers.next_deadline().into_iter().fold(self.groups.next_tick, Time::min)
                 }),
-                false if self.traffic.is_on() => {
-                    Some(self.leadership.next_disk_check.min(self.next_report))
+                false if self.cluster.traffic.is_on() => {
+                    Some(self.cluster.leadership.next_disk_check.min(self.cluster.next_report))
                 }
-                false => Some(self.leadership.next_disk_check),
+                false => Some(self.cluster.leadership.next_disk_check),
             },
-            self.hosted_groups.next_deadline(),
-            self.level.next_deadline(),
+            self.cluster.hosted_groups.next_deadline(),
+            self.cluster.level.next_deadline(),
             // The start
             if self.state == State::Starting { self.serving.ready_by } else { None },
-            if self.state == State::Starting { self.floor.next_deadline() } else { None },
+            if self.state == State::Starting { self.cluster.floor.next_deadline() } else { None },
             self.serving.next_deadline(),
         ]
     }

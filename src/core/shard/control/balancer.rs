@@ -6,17 +6,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::metadata::layout::loads::{Loads, PartitionLoad};
+use crate::metadata::layout::loads::Loads;
 use crate::metadata::layout::overload::{LeaderPlan, Overload, rate_in_words};
 use crate::metadata::relief::{Measured, Relief};
 use crate::metadata::{Applied, BalanceMode, CatalogError, Command, MoveChange, Target};
-use crate::shard::api::moving::sizes;
 use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::control::reports::REPORT_LIFE;
 use crate::shard::control::traffic_window::TrafficWindow;
+use crate::shard::control::work::Controlling;
 use crate::shard::peers::stats::{BALANCER_MOVES_MAX, BalancerMove};
-use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
@@ -43,7 +43,7 @@ pub(crate) struct Balancer {
 impl Balancer {
     /// Notes that a partition is moving, and discards the traffic measured so far. The move may
     /// finish before the next measurement, which would then take the copied bytes for load.
-    pub(super) fn on_copy(&mut self, now: Time) {
+    pub(crate) fn on_copy(&mut self, now: Time) {
         self.copies_count_until = now + REPORT_LIFE;
         self.window.clear();
     }
@@ -52,23 +52,23 @@ impl Balancer {
 /// The commands of one decision, each with the moves that it makes.
 type Plan = Vec<(Command, Vec<BalancerMove>)>;
 
-impl Shard {
+impl Controlling<'_> {
     /// Measures the traffic, and acts if a shard has been overloaded for long enough.
-    pub(super) fn poll_balancer(&mut self, now: Now) {
+    pub(crate) fn poll_balancer(&mut self, now: Now) {
         let decides = self.groups.leads_catalog()
             && self.state == State::Serving
-            && self.balance_mode() > BalanceMode::Off
-            && self.balancer.proposed.is_empty();
+            && self.cluster.balance_mode(self.config) > BalanceMode::Off
+            && self.plane.balancer.proposed.is_empty();
         if !decides {
-            self.balancer.paused_at = None;
-            return self.balancer.window.clear();
+            self.plane.balancer.paused_at = None;
+            return self.plane.balancer.window.clear();
         }
-        let catalog = &self.control.catalog;
+        let catalog = &self.cluster.control.catalog;
         match self.journal_ends(now.time) {
             Ok(ends) => {
-                self.balancer.paused_at = None;
+                self.plane.balancer.paused_at = None;
                 let layout = catalog.layout().with_own_shards(self.config.shards);
-                let judged = self.balancer.window.sample(ends, catalog, &layout, now.time);
+                let judged = self.plane.balancer.window.sample(ends, catalog, &layout, now.time);
                 if let Some((overloads, loads)) = judged.filter(|(all, _)| !all.is_empty()) {
                     let plan = self.plan_leaders(&overloads, &loads, now);
                     let plan =
@@ -77,10 +77,10 @@ impl Shard {
                 }
             }
             Err(why) => {
-                self.balancer.window.clear();
-                let paused_at = *self.balancer.paused_at.get_or_insert(now.time);
+                self.plane.balancer.window.clear();
+                let paused_at = *self.plane.balancer.paused_at.get_or_insert(now.time);
                 if now.time.since(paused_at) > catalog.broker_config().balance.delay {
-                    self.balancer.paused_at = Some(Time::NEVER);
+                    self.plane.balancer.paused_at = Some(Time::NEVER);
                     let line = format!("nothing is moved by load while {why}");
                     self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
                 }
@@ -89,12 +89,12 @@ impl Shard {
     }
 
     /// A command of the balancer was committed or refused.
-    pub(super) fn on_balancer_result(
+    pub(crate) fn on_balancer_result(
         &mut self,
         command: usize,
         result: &Result<Applied, CatalogError>,
     ) {
-        let balancer = &mut self.balancer;
+        let balancer = &mut self.plane.balancer;
         let (Some(moves), Ok(applied)) = (balancer.proposed.remove(&command), result) else {
             return;
         };
@@ -113,48 +113,21 @@ impl Shard {
         }
     }
 
-    /// Turns the counting of traffic per partition on if the balancer may move partitions, and off
-    /// otherwise.
-    pub(super) fn follow_balance_mode(&mut self) {
-        let has_other_shards = self.config.shards > 1 || self.cluster.has_others();
-        self.traffic.switch(has_other_shards && self.balance_mode() == BalanceMode::All);
-    }
-
-    /// The busiest partitions that this shard leads. There are none unless the balancer may move
-    /// them.
-    pub(super) fn busiest_partitions(&mut self) -> Vec<PartitionLoad> {
-        self.follow_balance_mode();
-        let catalog = &self.control.catalog;
-        let led = |key| {
-            let group = self.groups.get(catalog.placement(key)?.group)?;
-            group.log.is_serving().then_some(&group.log)
-        };
-        let window = catalog.broker_config().balance.delay;
-        let busiest = self.traffic.busiest(window, |key| Some(led(key)?.id));
-        let load = |(key, share_ppm)| {
-            let log = led(key)?;
-            let (bytes, _) = sizes(log, log.partitions.by_key(key)?, None);
-            Some(PartitionLoad { key, share_ppm, bytes })
-        };
-        busiest.into_iter().filter_map(load).collect()
-    }
-
-    fn balance_mode(&self) -> BalanceMode {
-        self.control.catalog.broker_config().balance.mode(self.config.formed_level)
-    }
-
     /// Where the journal of each group ends.
     ///
     /// # Errors
     /// The reason why the present traffic can't be used to judge the layout. It follows the word
     /// "while" in the log.
     fn journal_ends(&self, now: Time) -> Result<Vec<Position>, String> {
-        let (layout, overview) = (self.control.catalog.layout(), &self.cluster.overview);
-        if now < self.balancer.copies_count_until || self.control.catalog.moves().len() > 0 {
+        let (layout, overview) =
+            (self.cluster.control.catalog.layout(), &self.cluster.view.overview);
+        if now < self.plane.balancer.copies_count_until
+            || self.cluster.control.catalog.moves().len() > 0
+        {
             return Err("partitions are moving: see 'hutong topic moves'".to_owned());
         }
         for id in layout.staying() {
-            if !self.cluster.is_up(id) {
+            if !self.cluster.view.is_up(id) {
                 return Err(format!("node {id} can't be reached"));
             }
             if !overview.unreached_by(id).is_empty() || overview.out_of_date.contains(&id) {
@@ -163,10 +136,10 @@ impl Shard {
         }
         let end_of = |group| {
             let Some(planned) = layout.first(group) else { return Ok(Position(0)) };
-            if self.cluster.leading(group).is_none_or(|leader| leader.node != planned) {
+            if self.cluster.view.leading(group).is_none_or(|leader| leader.node != planned) {
                 return Err(format!("node {planned} can't take over Raft group {group}"));
             }
-            let end = self.reports.end_of(group, now);
+            let end = self.plane.reports.end_of(group, now);
             end.ok_or_else(|| format!("node {planned} doesn't report on Raft group {group}"))
         };
         layout.group_ids().map(end_of).collect()
@@ -174,7 +147,8 @@ impl Shard {
 
     /// Plans to move leaderships away from the overloaded shards. `None` if no such move helps.
     fn plan_leaders(&self, overloads: &[Overload], loads: &Loads, now: Now) -> Option<Plan> {
-        let layout = Some(self.control.catalog.layout()).filter(|_| self.cluster.has_others())?;
+        let layout = Some(self.cluster.control.catalog.layout())
+            .filter(|_| self.cluster.view.has_others())?;
         let may_move = |group, _, to| self.is_healthy(group, to);
         let LeaderPlan { next, causes } = layout.plan_for(overloads, loads, &may_move)?;
         let moves = causes.into_iter().filter_map(|(group, overload)| {
@@ -191,14 +165,14 @@ impl Shard {
     }
 
     fn plan_partitions(&self, overloads: &[Overload], loads: &Loads, now: Now) -> Plan {
-        if self.balance_mode() < BalanceMode::All {
+        if self.cluster.balance_mode(self.config) < BalanceMode::All {
             return Plan::new();
         }
-        let catalog = &self.control.catalog;
+        let catalog = &self.cluster.control.catalog;
         let layout = &catalog.layout().with_own_shards(self.config.shards);
-        let others = self.cluster.others().filter_map(|node| self.links.gossip_of(node));
+        let others = self.cluster.view.others().filter_map(|node| self.plane.links.gossip_of(node));
         let others = others.flat_map(|gossip| gossip.partitions.iter().copied());
-        let mut busiest = Vec::from_iter(self.reports.own_partitions().chain(others));
+        let mut busiest = Vec::from_iter(self.plane.reports.own_partitions().chain(others));
         // Both the former and the present leader may have reported a partition.
         busiest.sort_by_key(|load| load.key);
         busiest.dedup_by_key(|load| load.key);
@@ -221,29 +195,25 @@ impl Shard {
 
     fn propose_plan(&mut self, plan: Plan) {
         for (number, (command, moves)) in plan.into_iter().enumerate() {
-            self.balancer.proposed.insert(number, moves);
+            self.plane.balancer.proposed.insert(number, moves);
             let waiter = CommandWaiter::Balancer { command: number };
-            self.control.propose(
-                command,
-                waiter,
-                &self.cluster,
-                &mut self.groups,
-                &mut self.outputs,
-            );
-            self.again = true;
+            self.cluster.propose(command, waiter, self.groups, self.outputs);
+            *self.again = true;
         }
     }
 
     /// Whether a node's replica of a group may get more work: it is in sync, and has disk space.
-    fn is_healthy(&self, group: RaftGroupId, node: NodeId) -> bool {
-        self.cluster.is_in_sync(group, node) && self.has_space(node)
+    pub(crate) fn is_healthy(&self, group: RaftGroupId, node: NodeId) -> bool {
+        self.cluster.view.is_in_sync(group, node) && self.has_space(node)
     }
 
     /// Whether a node is known to have space on its disk.
     fn has_space(&self, node: NodeId) -> bool {
         match node == self.config.node {
             true => !self.own_room().lacks_space,
-            false => self.links.gossip_of(node).is_some_and(|gossip| !gossip.room.lacks_space),
+            false => {
+                self.plane.links.gossip_of(node).is_some_and(|gossip| !gossip.room.lacks_space)
+            }
         }
     }
 }

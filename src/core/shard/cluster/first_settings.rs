@@ -8,10 +8,10 @@
 use std::time::Duration;
 
 use crate::metadata::first_settings::FirstSettings;
-use crate::metadata::{Applied, CatalogError};
-use crate::shard::Shard;
+use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::cluster::catalog_control::CommandWaiter;
+use crate::shard::cluster::Cluster;
+use crate::shard::cluster::work::ClusterWork;
 use hutong_protocol::model::ids::CATALOG_SHARD;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
@@ -25,7 +25,7 @@ pub(crate) struct OptionsOffer {
     /// The version of the catalog that was last compared with the options.
     compared: Option<u64>,
     /// Whether the compared version of the catalog lacks the options.
-    pub(super) is_pending: bool,
+    pub(crate) is_pending: bool,
     /// The options aren't proposed before this time.
     propose_from: Time,
     /// The cluster's values when the options were proposed, for the log.
@@ -34,59 +34,68 @@ pub(crate) struct OptionsOffer {
     taken_at: Option<FeatureLevel>,
 }
 
-impl Shard {
-    /// Proposes the node's options if the catalog lacks them. The shard must have the catalog.
-    #[inline]
-    pub(super) fn offer_options(&mut self, now: Now) {
-        if self.options.compared != Some(self.control.catalog.version)
-            || self.options.is_pending && self.options.propose_from <= now.time
-        {
-            self.compare_options(now);
-        }
-    }
+/// The result of comparing the node's options with the catalog.
+pub(crate) struct Comparison {
+    /// Whether the catalog lacks options that retain more data than its settings do.
+    pub keeps_more: bool,
+    /// The command that this shard must propose now.
+    pub command: Option<Command>,
+}
 
+impl Cluster {
+    /// Whether the node's options must be compared with the catalog. The shard must have the
+    /// catalog.
+    #[inline]
+    pub(crate) fn must_compare_options(&self, now: Time) -> bool {
+        self.options.compared != Some(self.control.catalog.version)
+            || self.options.is_pending && self.options.propose_from <= now
+    }
+}
+
+impl ClusterWork<'_> {
+    /// Compares the node's options with the catalog. `None` if they must not be proposed again.
     #[cold]
-    fn compare_options(&mut self, now: Now) {
-        let (catalog, state) = (&self.control.catalog, &mut self.options);
+    pub(crate) fn compare_options(&mut self, now: Now) -> Option<Comparison> {
+        let (catalog, state) = (&self.cluster.control.catalog, &mut self.cluster.options);
         let level = catalog.level();
         state.compared = Some(catalog.version);
         // Below this level, the catalog doesn't record who made a setting. Proposing the options a
         // second time would then undo an operator's change.
         if state.taken_at.is_some() && level < FeatureLevel::SAFE_DEFAULTS {
-            return;
+            return None;
         }
         let offer = catalog.offer(self.config.node, &self.config.first_settings);
         state.is_pending = offer.is_some();
-        self.read_barrier.lacks_options = offer.as_ref().is_some_and(|offer| offer.keeps_more);
+        let keeps_more = offer.as_ref().is_some_and(|offer| offer.keeps_more);
         let proposes = self.config.shard == CATALOG_SHARD;
         let Some(offer) = offer else {
             if state.taken_at.replace(level) != Some(level) && proposes {
                 self.log_options();
             }
-            return;
+            return Some(Comparison { keeps_more, command: None });
         };
         let is_due = state.propose_from <= now.time;
         if is_due {
             state.propose_from = Time::NEVER;
         }
-        if is_due && proposes {
+        let command = (is_due && proposes).then_some(offer.command);
+        if command.is_some() {
             state.replaced = catalog.broker_config().raw.clone();
-            let waiter = CommandWaiter::FirstSettings { at: now.time };
-            self.propose_for_option("--set", offer.command, waiter, now);
         }
+        Some(Comparison { keeps_more, command })
     }
 
     /// Handles the result of the options that were proposed at the time `at`. They are only refused
     /// if the leader was lost or the catalog changed meanwhile, so they are proposed again.
-    pub(super) fn on_first_settings(&mut self, at: Time, result: &Result<Applied, CatalogError>) {
-        self.options.propose_from = if result.is_ok() { at } else { at + PAUSE };
-        self.again = true;
+    pub(crate) fn on_first_settings(&mut self, at: Time, result: &Result<Applied, CatalogError>) {
+        self.cluster.options.propose_from = if result.is_ok() { at } else { at + PAUSE };
+        *self.again = true;
     }
 
     /// Logs the settings that the options have changed, and warns of options that have no effect.
     fn log_options(&mut self) {
-        let catalog = &self.control.catalog;
-        for (name, old) in std::mem::take(&mut self.options.replaced) {
+        let catalog = &self.cluster.control.catalog;
+        for (name, old) in std::mem::take(&mut self.cluster.options.replaced) {
             let new = catalog.broker_config().raw.get(&name).map_or("its default", String::as_str);
             if new != old {
                 let line = format!("the nodes' options change {name} from {old} to {new}");

@@ -16,9 +16,8 @@ use crate::metadata::Layout;
 use crate::shard::boundary::gossip::MembersTold;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::cluster::layout::{Holding, groups_of_shard};
 use crate::shard::peers::wire;
-use crate::shard::turn::layout::Holding;
-use crate::shard::turn::nodes::groups_of_shard;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 
@@ -28,7 +27,7 @@ const REMEMBERED_MEMBERS_FROM: u16 = 12;
 
 impl Holding<'_> {
     /// Notes the members of the groups that are led here.
-    pub(super) fn note_members(&mut self) {
+    pub(crate) fn note_members(&mut self) {
         for index in self.groups.indexes() {
             let log = &self.groups.at(index).log;
             let (group, members) = (log.id, log.replica.group_members());
@@ -49,7 +48,7 @@ impl Holding<'_> {
 
     /// Asks the leaders for the members of each group that isn't known to match the layout, or that
     /// this node may no longer belong to.
-    pub(super) fn ask_for_members(&mut self) {
+    pub(crate) fn ask_for_members(&mut self) {
         let node = self.config.node;
         let layout = self.control.layout();
         let shall_hold = |group| layout.is_some_and(|layout| layout.holders(group).contains(&node));
@@ -95,7 +94,7 @@ impl Holding<'_> {
     }
 
     /// A node asks for the members of a group.
-    pub(super) fn tell_members(&mut self, group: RaftGroupId, reply: ReplyTo) {
+    pub(crate) fn tell_members(&mut self, group: RaftGroupId, reply: ReplyTo) {
         let takes_remembered = self.peers.speaks(reply.connection, REMEMBERED_MEMBERS_FROM);
         let remembered = || self.remembered_members(group).filter(|_| takes_remembered);
         let told = self.members_to_tell(group).or_else(remembered);
@@ -113,7 +112,7 @@ impl Holding<'_> {
     }
 
     /// Another node says who the members of a group are.
-    pub(super) fn on_members(&mut self, group: RaftGroupId, told: &MembersTold) {
+    pub(crate) fn on_members(&mut self, group: RaftGroupId, told: &MembersTold) {
         let node = self.config.node;
         self.spread_members(group, told);
         if !told.is_from_leader() {
@@ -166,7 +165,7 @@ mod tests {
     const GROUP: RaftGroupId = RaftGroupId(1);
 
     /// A layout that puts group 1 on nodes 0 and 1 of three.
-    fn layout(epoch: u64) -> Layout {
+    pub(crate) fn layout(epoch: u64) -> Layout {
         let mut layout = Layout::formed(2, &[NodeId(0), NodeId(1), NodeId(2)]);
         layout.groups[1].nodes = vec![NodeId(0), NodeId(1)];
         Layout { epoch, ..layout }

@@ -22,13 +22,12 @@ use crate::dense::block::TINY_RUN_BYTES;
 use crate::journal::Journal;
 use crate::journal::cache::Wanted;
 use crate::metadata::Catalog;
-use crate::shard::api::fetch::KnownReaders;
-use crate::shard::clients::connections::Connections;
+use crate::partition::Partition;
 use crate::shard::log::Log;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::limits::{JOURNAL_CACHE_AGE, SMALL_RUN_BYTES};
-use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
@@ -65,9 +64,31 @@ const DELETED_TIME: Duration = Duration::from_secs(60);
 /// A position after all entries. It is the neutral value in a search for the lowest position.
 const NOWHERE: Position = Position(u64::MAX);
 
+/// The consumers and other readers of this shard's partitions. Only the handlers of their requests
+/// know where they read.
+pub(crate) trait Readers {
+    /// Sets how long entries stay cached for a reader. With `None`, no readers are tracked.
+    fn set_age(&mut self, age: Option<Duration>);
+
+    /// The position of the first entry that a partition's readers need, among those from `start`
+    /// on. The outer `None` means that the partition has no reader.
+    fn review(
+        &mut self,
+        partition: &Partition,
+        start: Position,
+        now: Time,
+    ) -> Option<Option<Position>>;
+
+    /// Forgets the readers of a partition.
+    fn forget(&mut self, key: PartitionKey);
+
+    /// Forgets the readers of all partitions that this round hasn't reviewed.
+    fn end_round(&mut self);
+}
+
 /// The state of a shard's scan for needed entries.
 #[derive(Debug, Default)]
-pub(super) struct Needs {
+pub(crate) struct Needs {
     /// The next time slice doesn't run before this time.
     pub not_before: Time,
     /// The scan of the group that the running round has reached. `None` between rounds.
@@ -182,8 +203,7 @@ impl Needs {
         log: &Log,
         slots: Range<usize>,
         catalog: &Catalog,
-        readers: &mut KnownReaders,
-        connections: &Connections,
+        readers: &mut impl Readers,
         now: Time,
     ) {
         let (Some(scan), start) = (&mut self.scan, log.journal.cache_start()) else { return };
@@ -201,7 +221,7 @@ impl Needs {
             scan.recent_runs += runs;
             scan.recent_bytes += bytes;
             scan.small_bytes += if bytes < (runs * SMALL_RUN_BYTES) as u64 { bytes } else { 0 };
-            match readers.review(partition, start, connections, now) {
+            match readers.review(partition, start, now) {
                 Some(first) => {
                     scan.has_readers = true;
                     scan.first_to_read = scan.first_to_read.min(first.unwrap_or(NOWHERE));

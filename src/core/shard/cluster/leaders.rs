@@ -19,9 +19,9 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::shard::State;
 use crate::shard::boundary::gossip::Staleness;
 use crate::shard::boundary::output::Output;
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::catalog_control::CatalogControl;
 use crate::shard::cluster::view::ClusterView;
 use crate::shard::peers::Peers;
@@ -43,7 +43,7 @@ pub(crate) struct Leadership {
     next_balance: Time,
     /// When the disks are checked next. They have a timer of their own, since checks in quick
     /// succession would take a busy disk for one that hangs.
-    pub(super) next_disk_check: Time,
+    pub(crate) next_disk_check: Time,
     reads: ReadWatch,
     hand_over_until: Option<Time>,
     /// Whether the catalog's group had no leader at the last check.
@@ -68,7 +68,7 @@ impl Leadership {
 }
 
 /// The parts of the shard that moving leaders needs.
-pub(super) struct Balance<'a> {
+pub(crate) struct Balance<'a> {
     pub node: NodeId,
     pub state: State,
     /// Whether this node can't serve clients because the cluster's feature level is too low.
@@ -87,7 +87,7 @@ pub(super) struct Balance<'a> {
 impl Balance<'_> {
     /// Transfers groups to the nodes that should lead them. If this node is about to stop, any
     /// other node will do.
-    pub(super) fn move_leaders(&mut self, now: Time) {
+    pub(crate) fn move_leaders(&mut self, now: Time) {
         self.check_space(now);
         if self.state == State::Stopping {
             return self.hand_over(now);
@@ -171,7 +171,7 @@ impl Balance<'_> {
     /// Checks the disk of a node that is alone. Such a node can't hand its groups over, so it only
     /// logs what it finds.
     #[cold]
-    pub(super) fn check_only_disk(&mut self, now: Time) {
+    pub(crate) fn check_only_disk(&mut self, now: Time) {
         self.leadership.next_disk_check = now + BALANCE_INTERVAL;
         let reads_hang = self.leadership.reads.check(self.reads_done);
         let lines = self.groups.iter_mut().filter_map(|group| group.check_disk(reads_hang));

@@ -7,13 +7,14 @@
 
 use std::time::Duration;
 
-use hutong_memory::disk_memory::drain_surplus_arenas;
-
 use crate::journal::Journal;
 use crate::journal::cache::Claim;
-use crate::shard::Shard;
 use crate::shard::boundary::cache::{CacheLimit, CacheUse, Growth};
-use crate::shard::turn::cache_needs::Needs;
+use crate::shard::replication::groups::RaftGroups;
+use crate::shard::storage::Storage;
+use crate::shard::storage::cache_needs::{Needs, Readers};
+use crate::shard::storage::work::StorageWork;
+use hutong_memory::disk_memory::drain_surplus_arenas;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
@@ -83,15 +84,15 @@ impl CacheMaintenance {
     }
 }
 
-impl Shard {
+impl StorageWork<'_> {
     /// Evicts the older entries that nobody wants or that exceed the limit, and frees their memory.
-    pub(crate) fn poll_cache(&mut self, now: Now) {
-        let CacheLimit { bytes, age } = self.cache.limit;
-        self.fetches.known_readers.age = age;
-        if bytes < std::mem::replace(&mut self.cache.checked_bytes, bytes) {
-            self.cache.drains = vec![now.time + DRAIN_AGAIN_AFTER, now.time];
+    pub(crate) fn poll_cache(&mut self, readers: &mut impl Readers, now: Now) {
+        let CacheLimit { bytes, age } = self.storage.cache.limit;
+        readers.set_age(age);
+        if bytes < std::mem::replace(&mut self.storage.cache.checked_bytes, bytes) {
+            self.storage.cache.drains = vec![now.time + DRAIN_AGAIN_AFTER, now.time];
         }
-        let (review, now) = (self.review_cache(now), now.time);
+        let (review, now) = (self.review_cache(readers, now), now.time);
         let is_within_limit = self.evict_older(now);
         let mut has_lent_buffers = false;
         for group in self.groups.iter_mut() {
@@ -99,27 +100,27 @@ impl Shard {
         }
         let next_step = if is_within_limit { self.drain_arenas(now) } else { Some(now) };
         let recall_check = has_lent_buffers.then(|| now + CHECK_INTERVAL);
-        self.cache.due = [review, next_step, recall_check].into_iter().flatten().min();
+        self.storage.cache.due = [review, next_step, recall_check].into_iter().flatten().min();
     }
 
     /// Runs the next time slice of the scan in `cache_needs`, unless it is too early. Returns the
     /// deadline for the slice after that, or `None` if no scan is needed.
-    fn review_cache(&mut self, now: Now) -> Option<Time> {
-        let has_age = self.cache.limit.age.is_some();
+    fn review_cache(&mut self, readers: &mut impl Readers, now: Now) -> Option<Time> {
+        let has_age = self.storage.cache.limit.age.is_some();
         let has_older = self.groups.iter().any(|group| group.log.journal.older_start().is_some());
-        if !has_age && !has_older && !self.cache.needs.is_in_round() {
+        if !has_age && !has_older && !self.storage.cache.needs.is_in_round() {
             return None;
         }
-        if self.cache.needs.not_before <= now.time {
-            self.take_review_step(now);
+        if self.storage.cache.needs.not_before <= now.time {
+            self.take_review_step(readers, now);
         }
-        Some(self.cache.needs.deadline(has_age && has_older))
+        Some(self.storage.cache.needs.deadline(has_age && has_older))
     }
 
-    fn take_review_step(&mut self, now: Now) {
+    fn take_review_step(&mut self, readers: &mut impl Readers, now: Now) {
         let mut budget = self.config.slice_items;
         while let Some((id, slots)) =
-            self.cache.needs.next_slots(&self.groups, &mut budget, now.time)
+            self.storage.cache.needs.next_slots(self.groups, &mut budget, now.time)
         {
             let of_files = self.settle(id, now, |_, context| {
                 (context.first_to_upload(slots.clone()), context.journal_size())
@@ -127,23 +128,23 @@ impl Shard {
             let (Some((to_upload, size)), Some(group)) = (of_files, self.groups.get_mut(id)) else {
                 continue;
             };
-            let (needs, readers) = (&mut self.cache.needs, &mut self.fetches.known_readers);
-            let catalog = &self.control.catalog;
-            needs.review(&group.log, slots, catalog, readers, &self.connections, now.time);
-            let age = self.cache.limit.age;
+            let needs = &mut self.storage.cache.needs;
+            let catalog = &self.cluster.control.catalog;
+            needs.review(&group.log, slots, catalog, readers, now.time);
+            let age = self.storage.cache.limit.age;
             if let Some(wanted) = needs.conclude(group, to_upload, size, age, now.time) {
                 group.log.journal.want(wanted);
             }
         }
-        if !self.cache.needs.is_in_round() {
-            self.fetches.known_readers.end_round(&self.connections);
+        if !self.storage.cache.needs.is_in_round() {
+            readers.end_round();
         }
     }
 
     /// Evicts older entries that are unwanted or over the limit, up to `STEP_BYTES`. Returns false
     /// if more must be evicted in the next turn.
     fn evict_older(&mut self, now: Time) -> bool {
-        let CacheLimit { bytes: bytes_max, age } = self.cache.limit;
+        let CacheLimit { bytes: bytes_max, age } = self.storage.cache.limit;
         let oldest = |journal: &Journal| {
             let (claim, time) = journal.oldest()?;
             let is_too_old = age.is_some_and(|age| now.since(time) >= age);
@@ -180,7 +181,7 @@ impl Shard {
     /// quiet journal stay longer than their neighbours in memory, and each would pin a huge page.
     /// Returns when to call this function again.
     fn drain_arenas(&mut self, now: Time) -> Option<Time> {
-        let CacheMaintenance { drains, unmoved, .. } = &mut self.cache;
+        let CacheMaintenance { drains, unmoved, .. } = &mut self.storage.cache;
         if unmoved.is_empty() && drains.pop_if(|due| *due <= now).is_some() {
             drain_surplus_arenas();
             unmoved.extend(self.groups.iter().map(|group| (group.log.id, Position(0))));
@@ -191,10 +192,12 @@ impl Shard {
         unmoved.extend(rest.map(|from| (id, from)));
         Some(now)
     }
+}
 
-    /// How much of the journals is in memory.
-    pub fn cache_use(&self, now: Time) -> CacheUse {
-        let journals = || self.groups.iter().map(|group| &group.log.journal);
+impl Storage {
+    /// How much of the journals is in memory. `produced` counts the answered produce requests.
+    pub(crate) fn cache_use(&self, groups: &RaftGroups, produced: u64, now: Time) -> CacheUse {
+        let journals = || groups.iter().map(|group| &group.log.journal);
         let wanted = || journals().filter(|journal| journal.wanted().is_any());
         let room = wanted()
             .map(|journal| journal.recent_bytes_max().saturating_sub(journal.recent_bytes()));
@@ -214,7 +217,7 @@ impl Shard {
             growth: growth.max().unwrap_or_default(),
             older_bytes_max: self.cache.limit.bytes,
             wanted_bytes: journals().map(|journal| journal.wanted_bytes()).sum(),
-            produced: self.released(),
+            produced: produced,
             covers: now.since(since.unwrap_or(self.cache.began)),
         }
     }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use crate::journal::Journal;
 use crate::journal::sizes::JournalSizes;
-use crate::shard::Shard;
 use crate::shard::log::disk_space::Quiet;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::replication::groups::GroupIndex;
+use crate::shard::storage::work::StorageWork;
 use hutong_protocol::limits::SEGMENTS_AHEAD;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
@@ -25,17 +25,17 @@ const IDLE_PART: u64 = 10;
 /// The idle journals of a shard take at most this much if they have no partitions.
 const EMPTY_SHARD_BYTES: u64 = 224 << 20;
 
-impl Shard {
+impl StorageWork<'_> {
     /// Sets how much space a group's journal may take, and gives back what it has beyond that.
-    pub(super) fn size_journal(&mut self, index: GroupIndex, now: Time) {
-        if self.is_unmarked() {
+    pub(crate) fn size_journal(&mut self, index: GroupIndex, now: Time) {
+        if self.cluster.control.is_unmarked(self.config) {
             return;
         }
         let (count, segment_bytes) = (self.groups.len() as u64, self.config.segment_bytes);
         let own_share = self.config.disk_bytes / count;
         let least_share = self.least_share(index).min(own_share);
         let journals = count * u64::from(self.config.shards);
-        let in_use = self.control.catalog.journals_in_use(self.config.node);
+        let in_use = self.cluster.control.catalog.journals_in_use(self.config.node);
         let group = self.groups.at_mut(index);
         let is_current = group.is_current();
         let log = &mut group.log;
@@ -87,7 +87,7 @@ impl Shard {
     fn least_share(&self, index: GroupIndex) -> u64 {
         let journals = self.groups.len() as u64 * u64::from(self.config.shards);
         let voters = self.groups.at(index).log.replica.voters().iter();
-        let disks = voters.filter_map(|node| self.cluster.overview.spaces.get(node));
+        let disks = voters.filter_map(|node| self.cluster.view.overview.spaces.get(node));
         disks.map(|disk| disk.total / journals).min().unwrap_or(u64::MAX)
     }
 }

@@ -18,16 +18,16 @@ use bytes::Bytes;
 use crate::metadata::{Catalog, PartitionPlacement, Topic};
 use crate::replica::read_index::ReadIndexCheck;
 use crate::shard::api::fetch::{Found, Read, ReadFor};
+use crate::shard::api::work::ApiWork;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::{
     LogAnswer, LogPart, LogRequest, RegistryTopic, SchemaInput, SchemaOutput, Writer,
 };
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::log::Log;
 use crate::shard::log::outcome::ProduceOutcome;
-use crate::shard::peers::backup_wire::GroupPoint;
-use crate::shard::{Shard, State};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{
     SCHEMA_LOG_PART_BYTES, SCHEMA_LOG_REQUESTS_MAX, SCHEMA_LOG_TIMEOUT_MS,
@@ -81,14 +81,14 @@ enum Step {
 }
 
 impl SchemaRequests {
-    pub(super) fn next_deadline(&self) -> Option<Time> {
+    pub(crate) fn next_deadline(&self) -> Option<Time> {
         self.waiting.values().map(|waiting| waiting.deadline).min()
     }
 }
 
-impl Shard {
+impl ApiWork<'_> {
     #[cold]
-    pub(super) fn on_schema_input(&mut self, input: SchemaInput, now: Now) {
+    pub(crate) fn on_schema_input(&mut self, input: SchemaInput, now: Now) {
         match input {
             SchemaInput::Ask { number, group, request } if self.led(group).is_some() => {
                 self.begin_schema_request(Asker::Own(number), group, request, now);
@@ -100,7 +100,7 @@ impl Shard {
             }
             SchemaInput::Checked { number, verdicts } => {
                 let (dated, is_serving) =
-                    (self.clocks.for_dates(now), self.state == State::Serving);
+                    (self.storage.clocks.for_dates(now), self.state == State::Serving);
                 self.produce().on_verdicts(dated, number, verdicts, is_serving);
             }
         }
@@ -108,7 +108,7 @@ impl Shard {
 
     /// Handles a request from another node's schema registry.
     #[cold]
-    pub(super) fn on_schema_request(
+    pub(crate) fn on_schema_request(
         &mut self,
         group: RaftGroupId,
         request: &Bytes,
@@ -123,42 +123,32 @@ impl Shard {
     }
 
     /// Gives this node's schema registry the answer to one of its requests.
-    pub(super) fn on_schema_answer(&mut self, number: u64, answer: LogAnswer) {
+    pub(crate) fn on_schema_answer(&mut self, number: u64, answer: LogAnswer) {
         self.outputs.push_back(Output::Schemas(Box::new(SchemaOutput::Answer { number, answer })));
     }
 
     /// Passes the produced batches that need a schema check to the checking threads, and advances
     /// the requests about the registry's topic. Returns whether any batch or request still waits.
-    pub(super) fn poll_schemas(&mut self, now: Now) -> bool {
+    pub(crate) fn poll_schemas(&mut self, now: Now) -> bool {
         let (bytes_max, mut outputs) = (self.config.memory.request_queue / 2, Default::default());
         self.produce().hand_over_held(bytes_max, &mut outputs);
         self.outputs.extend(outputs);
         let has_held = self.produce().expire_held(now.time);
-        for (number, outcome) in std::mem::take(&mut self.produce.registry_outcomes) {
+        for (number, outcome) in std::mem::take(&mut self.apis.produce.registry_outcomes) {
             self.finish_schema_request(number, answer_to_append(outcome));
         }
-        for (number, found) in self.fetches.take_found_for_schemas() {
-            let step = self.schemas.waiting.get(&number).map(|waiting| waiting.step);
+        for (number, found) in self.apis.fetches.take_found_for_schemas() {
+            let step = self.apis.schemas.waiting.get(&number).map(|waiting| waiting.step);
             if let Some(Step::Reading { topic, end }) = step {
                 self.finish_schema_request(number, answer_to_read(topic, end, found));
             }
         }
-        for number in Vec::from_iter(self.schemas.waiting.keys().copied()) {
+        for number in Vec::from_iter(self.apis.schemas.waiting.keys().copied()) {
             if let Some(answer) = self.step_schema_request(number, now) {
                 self.finish_schema_request(number, answer);
             }
         }
-        has_held || !self.schemas.waiting.is_empty()
-    }
-
-    /// For a backup: the Raft state of the group with the registry's topic, if it runs on this
-    /// shard.
-    pub fn schemas_point(&self) -> Option<GroupPoint> {
-        // Below this level, the group's leader may run a release that doesn't know this request.
-        let catalog =
-            Some(&self.control.catalog).filter(|all| all.level() >= FeatureLevel::SCHEMAS);
-        let group = catalog?.topic(SCHEMAS_TOPIC.as_bytes())?.partitions[0].group;
-        self.group_points().find(|point| point.group == group)
+        has_held || !self.apis.schemas.waiting.is_empty()
     }
 
     /// The log of a group that this shard leads, and whose earlier entries it has all applied.
@@ -173,10 +163,11 @@ impl Shard {
         group: RaftGroupId,
         request: &LogRequest,
     ) -> Result<(), String> {
-        let leader = self.cluster.leading(group).filter(|leader| leader.node != self.config.node);
+        let leader =
+            self.cluster.view.leading(group).filter(|leader| leader.node != self.config.node);
         let node = leader.ok_or_else(|| format!("Raft group {group} has no leader"))?.node;
         // Below this level, the node at the end of a relay route may not know the request.
-        let may_relay = self.control.catalog.level() >= FeatureLevel::SCHEMAS;
+        let may_relay = self.cluster.control.catalog.level() >= FeatureLevel::SCHEMAS;
         match self.peers.ask_schemas(node, group, number, request, may_relay) {
             true => Ok(()),
             false if may_relay => Err(format!("node {node} can't be reached")),
@@ -191,14 +182,14 @@ impl Shard {
         request: LogRequest,
         now: Now,
     ) {
-        let number = self.schemas.next_number;
-        self.schemas.next_number += 1;
+        let number = self.apis.schemas.next_number;
+        self.apis.schemas.next_number += 1;
         match self.first_step(number, group, &request, now) {
             Ok((term, step)) => {
                 let deadline = now.time.after_ms(SCHEMA_LOG_TIMEOUT_MS);
                 let waiting = Waiting { asker, group, term, request, deadline, step };
-                self.schemas.waiting.insert(number, waiting);
-                self.produce.has_waiters = true;
+                self.apis.schemas.waiting.insert(number, waiting);
+                self.apis.produce.has_waiters = true;
             }
             Err(answer) => self.answer_asker(asker, answer),
         }
@@ -211,10 +202,11 @@ impl Shard {
         request: &LogRequest,
         now: Now,
     ) -> Result<(Term, Step), LogAnswer> {
-        if self.schemas.waiting.len() >= SCHEMA_LOG_REQUESTS_MAX {
+        if self.apis.schemas.waiting.len() >= SCHEMA_LOG_REQUESTS_MAX {
             return Err(LogAnswer::Retry("too many requests wait at its leader".into()));
         }
-        let (log, catalog) = (self.led(group).ok_or_else(new_leader)?, &self.control.catalog);
+        let (log, catalog) =
+            (self.led(group).ok_or_else(new_leader)?, &self.cluster.control.catalog);
         let (term, check) = (log.replica.term(), log.replica.next_read_index_check());
         let step = match request {
             LogRequest::Find { .. } if group != CATALOG_GROUP => return Err(new_leader()),
@@ -230,7 +222,7 @@ impl Shard {
                     let why = format!("topic {SCHEMAS_TOPIC} was taken from the registry just now");
                     return Err(LogAnswer::Refused(why));
                 }
-                let dated = self.clocks.for_dates(now);
+                let dated = self.storage.clocks.for_dates(now);
                 let queued =
                     self.produce().append_for_registry(dated, number, &placement, *end, batch);
                 queued.map_err(answer_to_append)?;
@@ -242,7 +234,7 @@ impl Shard {
 
     /// Takes the next step of a request that waits. Returns its answer, if it has one now.
     fn step_schema_request(&mut self, number: u64, now: Now) -> Option<LogAnswer> {
-        let waiting = self.schemas.waiting.get(&number)?;
+        let waiting = self.apis.schemas.waiting.get(&number)?;
         let Waiting { group, term, deadline, step, .. } = *waiting;
         if deadline <= now.time {
             return Some(too_slow());
@@ -253,7 +245,7 @@ impl Shard {
             return Some(new_leader());
         };
         if !log.replica.is_alone() && !log.replica.has_passed(check) {
-            self.again |= self.groups.get_mut(group)?.log.replica.begin_read_index_check(check);
+            *self.again |= self.groups.get_mut(group)?.log.replica.begin_read_index_check(check);
             return None;
         }
         match request {
@@ -266,22 +258,17 @@ impl Shard {
     }
 
     fn find_registry_topic(&mut self, create: bool) -> LogAnswer {
-        let catalog = &self.control.catalog;
+        let catalog = &self.cluster.control.catalog;
         let topic = catalog.topic(SCHEMAS_TOPIC.as_bytes());
         if topic.is_some() || !create {
             return LogAnswer::Found(topic.map(|topic| facts_of(catalog, topic)));
         }
-        match catalog.registry_creation(TopicId(self.random.uuid()), Some(self.cluster.down())) {
+        match catalog
+            .registry_creation(TopicId(self.apis.random.uuid()), Some(self.cluster.view.down()))
+        {
             Ok(command) => {
-                let (groups, outputs) = (&mut self.groups, &mut self.outputs);
-                self.control.propose(
-                    command,
-                    CommandWaiter::Nobody,
-                    &self.cluster,
-                    groups,
-                    outputs,
-                );
-                self.again = true;
+                self.cluster.propose(command, CommandWaiter::Nobody, self.groups, self.outputs);
+                *self.again = true;
                 LogAnswer::Retry("its creation isn't committed yet".into())
             }
             Err(why) => LogAnswer::Refused(why),
@@ -298,9 +285,9 @@ impl Shard {
         log_end: Offset,
         now: Now,
     ) -> Result<Option<LogAnswer>, LogAnswer> {
-        let log = self.led(self.schemas.waiting[&number].group).ok_or_else(new_leader)?;
-        let (topic, place) = open_partition(&self.control.catalog, log, id)?;
-        let topic = facts_of(&self.control.catalog, topic);
+        let log = self.led(self.apis.schemas.waiting[&number].group).ok_or_else(new_leader)?;
+        let (topic, place) = open_partition(&self.cluster.control.catalog, log, id)?;
+        let topic = facts_of(&self.cluster.control.catalog, topic);
         let partition = log.partitions.by_key(place.key).ok_or_else(moved)?;
         if partition.high_watermark() < log_end {
             return Ok(None);
@@ -310,7 +297,7 @@ impl Shard {
         if offsets.is_empty() {
             return Ok(Some(answer_to_read(topic, end, Ok(Found::nothing(end..end)))));
         }
-        let waiting = self.schemas.waiting.get_mut(&number).expect("it was just seen");
+        let waiting = self.apis.schemas.waiting.get_mut(&number).expect("it was just seen");
         waiting.step = Step::Reading { topic, end };
         let bytes_max = Some(SCHEMA_LOG_PART_BYTES);
         let read = Read { place, offsets, bytes_max, committed_only: false, since: None };
@@ -320,7 +307,7 @@ impl Shard {
     }
 
     fn finish_schema_request(&mut self, number: u64, answer: LogAnswer) {
-        if let Some(waiting) = self.schemas.waiting.remove(&number) {
+        if let Some(waiting) = self.apis.schemas.waiting.remove(&number) {
             self.answer_asker(waiting.asker, answer);
         }
     }

@@ -4,8 +4,9 @@
 
 use std::time::Duration;
 
+use crate::shard::boundary::state::State;
 use crate::shard::storage::settle::Scheduler;
-use crate::shard::{Shard, State};
+use crate::shard::storage::work::StorageWork;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Now, Time};
 
@@ -41,25 +42,24 @@ impl TimeSlices {
     }
 }
 
-impl Shard {
+impl StorageWork<'_> {
     /// Runs one time slice of each unfinished maintenance task.
     #[cold]
-    pub(super) fn run_time_slices(&mut self, now: Now) {
-        self.time_slices.is_wanted = false;
-        self.time_slices.not_before = now.time + INTERVAL;
+    pub(crate) fn run_time_slices(&mut self, now: Now) {
+        self.storage.time_slices.is_wanted = false;
+        self.storage.time_slices.not_before = now.time + INTERVAL;
         // Another turn must follow, to append the entries and write the checkpoints that this time
         // slice produces.
-        self.again = true;
+        *self.again = true;
         for index in self.groups.indexes() {
             let log = &mut self.groups.at_mut(index).log;
             log.step_checkpoint(self.config.slice_items);
-            self.time_slices.want(log.checkpoint.has_time_slices());
+            self.storage.time_slices.want(log.checkpoint.has_time_slices());
             let group = log.id;
             self.settle(group, now, Scheduler::step);
         }
         if self.state == State::Serving {
             self.step_retention(now);
-            self.step_offset_retention(now);
         }
     }
 }

@@ -4,32 +4,28 @@
 //! come after the checkpoint, be in another group, or be on other nodes' disks only. So a shard
 //! checks for lost segments once it serves clients, and has caught up.
 
-use crate::shard::Shard;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::GroupIndex;
+use crate::shard::storage::work::StorageWork;
 use hutong_protocol::model::ids::SegmentId;
-use hutong_protocol::model::time::Now;
 
-impl Shard {
-    /// Checks all groups for missing segments. In a cluster, a node only acts if two checks in a
-    /// row find one. By then it has learned of any deletion that the other nodes know.
-    pub(crate) fn check_for_lost_segments(&mut self, now: Now) {
-        let checks_needed = if self.cluster.has_others() { 2 } else { 1 };
-        for index in self.groups.indexes() {
-            let group = self.groups.at_mut(index);
-            let Some(segment) = lost_segment(group) else {
-                group.lacked_segments = 0;
-                continue;
-            };
-            group.lacked_segments = group.lacked_segments.saturating_add(1);
-            if group.lacked_segments == checks_needed {
-                self.on_segment_lost(index, segment, now);
-            }
-        }
+impl StorageWork<'_> {
+    /// Checks a group for missing segments. In a cluster, a node only acts if two checks in a row
+    /// find one. By then it has learned of any deletion that the other nodes know. Returns whether
+    /// the group must get a snapshot.
+    pub(crate) fn check_for_lost_segments(&mut self, index: GroupIndex) -> bool {
+        let checks_needed = if self.cluster.view.has_others() { 2 } else { 1 };
+        let group = self.groups.at_mut(index);
+        let Some(segment) = lost_segment(group) else {
+            group.lacked_segments = 0;
+            return false;
+        };
+        group.lacked_segments = group.lacked_segments.saturating_add(1);
+        group.lacked_segments == checks_needed && self.on_segment_lost(index, segment)
     }
 
-    fn on_segment_lost(&mut self, index: GroupIndex, segment: SegmentId, now: Now) {
+    fn on_segment_lost(&mut self, index: GroupIndex, segment: SegmentId) -> bool {
         let group = self.groups.at_mut(index);
         let id = group.log.id;
         let can_get_snapshot = group.log.replica.voters().len() > 2;
@@ -43,14 +39,7 @@ impl Shard {
             self.config.data_directory
         );
         self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
-        if can_get_snapshot {
-            // The group takes one more turn before it waits for a snapshot. Only a normal turn
-            // drives Raft, which ends the leadership and fails the waiting requests of clients.
-            group.log.replica.give_way();
-            self.turn_group(index, now);
-            self.groups.at_mut(index).wants_snapshot();
-            self.refuse_all(index);
-        }
+        can_get_snapshot
     }
 }
 

@@ -11,10 +11,11 @@
 use std::time::Duration;
 
 use crate::metadata::{Applied, Catalog, CatalogError, legacy};
-use crate::shard::Shard;
 use crate::shard::api::admin::features::obstacles;
+use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::cluster::catalog_control::CommandWaiter;
+use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
+use crate::shard::cluster::level::Upgrade;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -51,49 +52,51 @@ impl FloorRise {
         FloorRise { overdue_at: now + CONNECTING, from, next_try: None, logged: String::new() }
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Time> {
+    /// Whether this shard has waited so long for the floor that other nodes should lead.
+    pub(crate) fn is_overdue(&self, control: &CatalogControl, now: Time) -> bool {
+        control.is_below_floor() && self.overdue_at <= now
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Time> {
         self.next_try
     }
 }
 
-impl Shard {
+impl CatalogControl {
     /// Whether the cluster is below the floor, as far as this shard knows.
     pub(crate) fn is_below_floor(&self) -> bool {
-        self.control.catalog.level() < FeatureLevel::FLOOR
+        self.catalog.level() < FeatureLevel::FLOOR
     }
 
     /// Whether the data directory isn't marked for the floor yet, so that older releases may still
     /// open it. Those can't read the checkpoints that this release writes.
-    pub(super) fn is_unmarked(&self) -> bool {
-        self.is_below_floor() && self.config.marked_level < FeatureLevel::FLOOR
+    pub(crate) fn is_unmarked(&self, config: &ShardConfig) -> bool {
+        self.is_below_floor() && config.marked_level < FeatureLevel::FLOOR
     }
+}
 
-    /// Whether this shard has waited so long for the floor that other nodes should lead.
-    pub(super) fn is_floor_overdue(&self, now: Time) -> bool {
-        self.is_below_floor() && self.floor.overdue_at <= now
-    }
-
+impl Upgrade<'_> {
     /// Raises the cluster to the floor if need be, and logs the outcome. Only a starting shard that
     /// runs group 0 does that.
-    pub(super) fn rise_to_floor(&mut self, now: Time) {
+    pub(crate) fn rise_to_floor(&mut self, now: Time) {
         let Some(is_current) = self.groups.get(CATALOG_GROUP).map(RaftGroup::is_current) else {
             return;
         };
         self.floor.next_try.take_if(|at| *at <= now);
-        if !self.is_below_floor() {
+        if !self.control.is_below_floor() {
             self.floor.next_try = None;
             return self.log_rise();
         }
         // If the directory is already marked, an entry that isn't applied yet may raise the level.
         // So wait until group 0 has caught up.
-        if !is_current && !self.is_unmarked() {
+        if !is_current && !self.control.is_unmarked(self.config) {
             return;
         }
         self.floor.from = Some(self.control.catalog.level());
         let missing =
-            obstacles(&self.config, &self.control.catalog, &self.peers, FeatureLevel::FLOOR);
+            obstacles(self.config, &self.control.catalog, self.peers, FeatureLevel::FLOOR);
         if let Some(missing) = missing {
-            if self.is_floor_overdue(now) {
+            if self.floor.is_overdue(self.control, now) {
                 self.log_delay(format!(
                     "{missing}. Start the nodes that are missing, with release {0} or a later \
                      one. To remove a node that is gone for good, first go back to release {0} \
@@ -103,21 +106,21 @@ impl Shard {
             }
         } else if is_current && self.floor.next_try.is_none() {
             self.floor.next_try = Some(now + RESULT_MAX);
-            self.upgrade().mark_all(FeatureLevel::FLOOR, CommandWaiter::Floor { at: now }, now);
+            self.mark_all(FeatureLevel::FLOOR, CommandWaiter::Floor { at: now }, now);
         }
     }
 
     /// Handles the result of the attempt to raise the level that began at the time `at`.
-    pub(super) fn on_floor_result(&mut self, at: Time, result: &Result<Applied, CatalogError>) {
+    pub(crate) fn on_floor_result(&mut self, at: Time, result: &Result<Applied, CatalogError>) {
         let Err(why) = result else { return };
-        self.floor.next_try = self.is_below_floor().then_some(at + PAUSE);
+        self.floor.next_try = self.control.is_below_floor().then_some(at + PAUSE);
         if let CatalogError::HeldUp(why) = why {
             self.log_delay(why.clone());
         }
     }
 
     fn log_delay(&mut self, why: String) {
-        if self.floor.logged == why || !self.is_below_floor() {
+        if self.floor.logged == why || !self.control.is_below_floor() {
             return;
         }
         let line = format!(

@@ -6,8 +6,9 @@ use std::time::Duration;
 use crate::metadata::layout::growth::{Circumstances, Room, Seen, Supply};
 use crate::metadata::{Applied, CatalogError, Layout};
 use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::catalog_control::CommandWaiter;
-use crate::shard::{Shard, State};
+use crate::shard::control::work::Controlling;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::Time;
 
@@ -22,7 +23,7 @@ pub(crate) struct Growth {
     /// The last reason for too few groups that was logged.
     logged: Option<String>,
     /// Whether a proposed layout with more groups waits for its result.
-    pub(super) is_proposed: bool,
+    pub(crate) is_proposed: bool,
 }
 
 #[derive(Debug)]
@@ -36,22 +37,22 @@ struct Decision {
     next: Option<Layout>,
 }
 
-impl Shard {
+impl Controlling<'_> {
     /// Adds the groups that the cluster lacks, or logs why it can't.
-    pub(super) fn poll_growth(&mut self, now: Time) {
-        let has_others = self.cluster.has_others();
+    pub(crate) fn poll_growth(&mut self, now: Time) {
+        let has_others = self.cluster.view.has_others();
         self.decide_growth(now);
-        let Some(decision) = &mut self.growth.decision else { return };
+        let Some(decision) = &mut self.plane.growth.decision else { return };
         if has_others && now.since(decision.made_at) < STEADY {
             return;
         }
         if let Some(next) = decision.next.take() {
             let Supply { shards, lacking, .. } = decision.supply;
-            self.growth.is_proposed = true;
-            self.holding().propose_layout(next, CommandWaiter::Growth { added: lacking, shards });
-            self.again = true;
-        } else if decision.supply.obstacle != self.growth.logged {
-            self.growth.logged.clone_from(&decision.supply.obstacle);
+            self.plane.growth.is_proposed = true;
+            self.propose_layout(next, CommandWaiter::Growth { added: lacking, shards });
+            *self.again = true;
+        } else if decision.supply.obstacle != self.plane.growth.logged {
+            self.plane.growth.logged.clone_from(&decision.supply.obstacle);
             if decision.supply.obstacle.is_some() {
                 let line = decision.supply.sentence();
                 self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
@@ -60,14 +61,14 @@ impl Shard {
     }
 
     /// The layout with more groups was committed or refused.
-    pub(super) fn on_growth(
+    pub(crate) fn on_growth(
         &mut self,
         added: u32,
         shards: u32,
         result: &Result<Applied, CatalogError>,
     ) {
-        self.growth.is_proposed = false;
-        self.growth.decision = None;
+        self.plane.growth.is_proposed = false;
+        self.plane.growth.decision = None;
         if result.is_ok() {
             let line = format!(
                 "Raft groups were added for the cluster's {shards} shards: {added}. New partitions \
@@ -79,17 +80,17 @@ impl Shard {
 
     /// Whether the cluster has enough groups for its shards, and if not, why. `None` unless this
     /// shard leads group 0.
-    pub(super) fn supply(&mut self, now: Time) -> Option<Supply> {
+    pub(crate) fn supply(&mut self, now: Time) -> Option<Supply> {
         self.decide_growth(now);
-        self.growth.decision.as_ref().map(|decision| decision.supply.clone())
+        self.plane.growth.decision.as_ref().map(|decision| decision.supply.clone())
     }
 
     /// How many more journals this node's disk and memory allow.
-    pub(super) fn own_room(&self) -> Room {
+    pub(crate) fn own_room(&self) -> Room {
         // Shards only report the state of the disk in a cluster of several nodes. A single node
         // adds groups at its start, and uses the free space that was measured then.
-        let lacks_space = match self.cluster.has_others() {
-            true => self.reports.lacks_space(),
+        let lacks_space = match self.cluster.view.has_others() {
+            true => self.plane.reports.lacks_space(),
             false => self.config.room.lacks_space,
         };
         Room { lacks_space, ..self.config.room }
@@ -98,15 +99,17 @@ impl Shard {
     /// Decides anew if the layout or the circumstances have changed.
     fn decide_growth(&mut self, now: Time) {
         let Some(given) = self.circumstances() else {
-            self.growth.decision = None;
+            self.plane.growth.decision = None;
             return;
         };
-        let layout = self.control.catalog.layout();
+        let layout = self.cluster.control.catalog.layout();
         let holds = |decision: &Decision| decision.epoch == layout.epoch && decision.given == given;
-        if !self.growth.decision.as_ref().is_some_and(holds) {
-            let (supply, next) = layout.growth(&given, &self.loads());
+        if !self.plane.growth.decision.as_ref().is_some_and(holds) {
+            let (supply, next) =
+                layout.growth(&given, &self.plane.reports.loads(&self.cluster.control.catalog));
             let epoch = layout.epoch;
-            self.growth.decision = Some(Decision { epoch, given, made_at: now, supply, next });
+            self.plane.growth.decision =
+                Some(Decision { epoch, given, made_at: now, supply, next });
         }
     }
 
@@ -115,13 +118,13 @@ impl Shard {
     fn circumstances(&self) -> Option<Circumstances> {
         // Wait for the node's options, since they may limit the number of journals.
         let decides = self.groups.leads_catalog()
-            && self.control.has_catalog()
-            && !self.options.is_pending
+            && self.cluster.control.has_catalog()
+            && !self.cluster.options.is_pending
             && matches!(self.state, State::Starting | State::Serving);
         if !decides {
             return None;
         }
-        let catalog = &self.control.catalog;
+        let catalog = &self.cluster.control.catalog;
         let nodes = catalog.layout().staying().map(|id| Some((id, self.seen(id)?)));
         let given = Circumstances {
             is_allowed: !catalog.broker_config().has_fixed_groups,
@@ -140,7 +143,7 @@ impl Shard {
         if !self.peers.is_up(id) {
             return Some(Seen::Down);
         }
-        let gossip = self.links.gossip_of(id)?;
+        let gossip = self.plane.links.gossip_of(id)?;
         Some(Seen::Running { shards: gossip.shards, room: gossip.room })
     }
 }

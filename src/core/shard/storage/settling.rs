@@ -1,39 +1,22 @@
-//! The part of a shard's turn that deals with dense files.
+//! Runs each group's scheduler of jobs on dense files, with the parts of the shard that it needs.
 
-use crate::journal::buffer::Buffer;
-use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::log::erasures::Trust;
+use crate::shard::boundary::state::State;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::replication::groups::GroupIndex;
-use crate::shard::storage::settle::{Allowed, Context, Scheduler, on_rotten};
-use crate::shard::{Shard, State};
+use crate::shard::storage::settle::{Allowed, Context, Scheduler};
+use crate::shard::storage::work::StorageWork;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::time::Now;
 
-impl Shard {
-    /// Plans the jobs on dense files, for each group whose planning is due.
-    pub(crate) fn plan_settling(&mut self, now: Now) {
-        for index in self.groups.indexes() {
-            let group = self.groups.at(index);
-            if group.log.settled.due.is_some_and(|due| due <= now.time) {
-                let id = group.log.id;
-                self.size_journal(index, now.time);
-                self.settle(id, now, Scheduler::plan);
-                // A checkpoint or the end of a snapshot may be due now.
-                self.again = true;
-            }
-        }
-    }
-
-    /// Tells a group which of its partitions are compacted.
-    #[inline(always)]
-    pub(super) fn follow_erasures(&mut self, index: GroupIndex) {
-        let group = self.groups.at_quietly(index);
-        if self.state != State::Starting {
-            group.log.settled.erasures.trust = Trust::Current;
-        }
-        group.log.follow_erasures(&self.control.catalog, &mut self.outputs);
+impl StorageWork<'_> {
+    /// Plans the jobs on the dense files of a group whose planning is due.
+    pub(crate) fn plan_settling(&mut self, index: GroupIndex, now: Now) {
+        let id = self.groups.at(index).log.id;
+        self.size_journal(index, now.time);
+        self.settle(id, now, Scheduler::plan);
+        // A checkpoint or the end of a snapshot may be due now.
+        *self.again = true;
     }
 
     /// Runs `work` with the scheduler of a group's jobs on dense files. Returns `None` if this node
@@ -44,25 +27,26 @@ impl Shard {
         now: Now,
         work: impl FnOnce(&mut Scheduler, &mut Context<'_>) -> T,
     ) -> Option<T> {
-        let proof = self.read_barrier.proof(now).filter(|proof| proof.wallclock().is_some());
-        let mut others = self.settling.iter().filter(|(id, _)| **id != group);
+        let proof =
+            self.storage.read_barrier.proof(now).filter(|proof| proof.wallclock().is_some());
+        let mut others = self.storage.settling.iter().filter(|(id, _)| **id != group);
         let may_repack = !others.any(|(_, other)| other.tiering.is_repacking());
         let mut context = Context {
             now,
             allowed: self.allowed_on_files(proof.is_some()),
             proof,
-            config: &self.config,
+            config: self.config,
             group_count: self.groups.len(),
             may_repack,
-            catalog: &self.control.catalog,
+            catalog: &self.cluster.control.catalog,
             group: self.groups.get_mut(group)?,
-            peers: &mut self.peers,
-            repairs: &mut self.repairs,
-            outputs: &mut self.outputs,
+            peers: self.peers,
+            repairs: &mut self.storage.repairs,
+            outputs: self.outputs,
         };
-        let scheduler = self.settling.entry(group).or_default();
+        let scheduler = self.storage.settling.entry(group).or_default();
         let result = work(scheduler, &mut context);
-        self.time_slices.want(scheduler.has_time_slices());
+        self.storage.time_slices.want(scheduler.has_time_slices());
         if scheduler.needs_proof() {
             self.want_proof(now.time);
         }
@@ -90,17 +74,7 @@ impl Shard {
             bytes > context.journal_size() / 2
         });
         if is_filling_up == Some(true) {
-            self.maintenance.hurry(now.time);
-        }
-    }
-
-    /// Handles a finished read of a dense file's block for consumers, and reports damaged blocks.
-    pub(crate) fn on_dense_read(&mut self, read: u64, result: Result<Buffer, IoFailure>, now: Now) {
-        let (fetches, mut context) = self.fetching();
-        for rotten in fetches.on_block_read(now.time, read, result.ok(), &mut context) {
-            self.settle(rotten.group, now, |_, context| {
-                on_rotten(context, rotten.key, &rotten.block)
-            });
+            self.storage.maintenance.hurry(now.time);
         }
     }
 

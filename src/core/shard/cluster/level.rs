@@ -24,6 +24,7 @@ use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandDone, CommandWaiter};
+use crate::shard::cluster::floor::FloorRise;
 use crate::shard::cluster::view::ClusterView;
 use crate::shard::peers::{Peers, wire};
 use crate::shard::replication::RaftGroup;
@@ -67,7 +68,7 @@ impl LevelChanges {
 }
 
 /// The parts of the shard that a change of the level needs.
-pub(super) struct Upgrade<'a> {
+pub(crate) struct Upgrade<'a> {
     pub config: &'a mut ShardConfig,
     pub control: &'a mut CatalogControl,
     pub cluster: &'a ClusterView,
@@ -76,11 +77,12 @@ pub(super) struct Upgrade<'a> {
     pub outputs: &'a mut VecDeque<Output>,
     pub again: &'a mut bool,
     pub level: &'a mut LevelChanges,
+    pub floor: &'a mut FloorRise,
 }
 
 impl Upgrade<'_> {
     /// Handles the request of a Kafka client or an admin client to raise the level to `to`.
-    pub(super) fn raise_level(&mut self, to: FeatureLevel, waiter: CommandWaiter, now: Time) {
+    pub(crate) fn raise_level(&mut self, to: FeatureLevel, waiter: CommandWaiter, now: Time) {
         self.control.changes.note(|| format!("ask for cluster level {to}"));
         if to <= self.control.catalog.level() {
             return self.tell_risen(waiter, Ok(Applied::LevelRaised));
@@ -95,7 +97,7 @@ impl Upgrade<'_> {
     }
 
     /// Asks all nodes to mark their data directories, and proposes the level once they have.
-    pub(super) fn mark_all(&mut self, to: FeatureLevel, waiter: CommandWaiter, now: Time) {
+    pub(crate) fn mark_all(&mut self, to: FeatureLevel, waiter: CommandWaiter, now: Time) {
         let layout = self.control.catalog.layout();
         let epoch = layout.epoch;
         let is_same = |rise: &&mut Rise| rise.to == to && rise.epoch == epoch;
@@ -120,7 +122,7 @@ impl Upgrade<'_> {
     }
 
     /// The leader of group 0 asks this node to mark its data directory.
-    pub(super) fn on_mark(&mut self, level: FeatureLevel, reply: ReplyTo) {
+    pub(crate) fn on_mark(&mut self, level: FeatureLevel, reply: ReplyTo) {
         if level > self.config.release.level {
             let marked = Err(format!("it runs {}", self.config.release));
             return self.peers.answer(reply, |out| wire::put_marked(&marked, out));
@@ -130,7 +132,7 @@ impl Upgrade<'_> {
     }
 
     /// This node's data directory was marked, or that failed.
-    pub(super) fn on_directory_marked(
+    pub(crate) fn on_directory_marked(
         &mut self,
         level: FeatureLevel,
         result: Result<(), IoFailure>,
@@ -173,7 +175,7 @@ impl Upgrade<'_> {
 
     /// A node has marked its data directory, or can't do that. Once all nodes have, the level
     /// rises.
-    pub(super) fn on_marked(&mut self, node: NodeId, marked: Result<FeatureLevel, String>) {
+    pub(crate) fn on_marked(&mut self, node: NodeId, marked: Result<FeatureLevel, String>) {
         let Some(rise) = &mut self.level.rise else { return };
         match marked {
             Ok(level) if level >= rise.to => _ = rise.unmarked.remove(&node),
@@ -194,7 +196,7 @@ impl Upgrade<'_> {
     }
 
     /// Aborts the change of the level if the nodes haven't all marked their directories in time.
-    pub(super) fn expire_rise(&mut self, now: Time) {
+    pub(crate) fn expire_rise(&mut self, now: Time) {
         if let Some(rise) = self.level.rise.as_ref().filter(|rise| rise.until <= now) {
             let late: Vec<String> = rise.unmarked.iter().map(NodeId::to_string).collect();
             let why = format!(
@@ -223,7 +225,7 @@ impl Upgrade<'_> {
 
     /// Reacts to the catalog's feature level: stops the node if this release doesn't support it,
     /// and otherwise passes it on to the peer connections.
-    pub(super) fn follow_level(&mut self, level: FeatureLevel) {
+    pub(crate) fn follow_level(&mut self, level: FeatureLevel) {
         let known = self.config.release.level;
         if level > known {
             let reason = format!(
@@ -252,7 +254,7 @@ impl Upgrade<'_> {
     }
 
     /// Logs once that the level can be raised. Only the leader of group 0 does that.
-    pub(super) fn remind_of_level(&mut self) {
+    pub(crate) fn remind_of_level(&mut self) {
         let level = self.control.catalog.level();
         let newest = self.config.release.level;
         let is_due = !self.level.has_reminded && level < newest && self.groups.leads_catalog();
@@ -269,7 +271,7 @@ impl Upgrade<'_> {
 
 /// The latest level of the data in the journal of group 0: that of the checkpoint's catalog, or one
 /// that a later entry raises it to. It isn't known yet whether that entry is committed.
-pub(in crate::shard) fn level_on_disk(catalog: &Catalog, groups: &[RaftGroup]) -> FeatureLevel {
+pub(crate) fn level_on_disk(catalog: &Catalog, groups: &[RaftGroup]) -> FeatureLevel {
     let raised = groups.iter().filter_map(|group| group.log.level_appended());
     raised.fold(catalog.level(), FeatureLevel::max)
 }
