@@ -11,7 +11,7 @@ use crate::cli::output::{human_bytes, plural, print, table};
 use hutong_client::cluster::Cluster as Client;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::{Layout, NodeState};
-use hutong_core::shard::peers::admin_call::{AdminCall, Change};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_core::shard::peers::wire::{self, Request};
 use hutong_node::net::node_connection::NodeConnection;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};

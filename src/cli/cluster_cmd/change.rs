@@ -18,7 +18,7 @@ use hutong_client::login::Login;
 use hutong_client::quorum::Led;
 use hutong_core::metadata::layout::OVERTAKEN;
 use hutong_core::metadata::layout::balance::SHARDS_UNKNOWN;
-use hutong_core::shard::peers::admin_call::{AdminCall, Change, LEFT, NO_MAJORITY};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change, LEFT, NO_MAJORITY};
 use hutong_node::config::peers::Peer;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_node::net::node_connection::NodeConnection;

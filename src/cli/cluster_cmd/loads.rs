@@ -9,8 +9,8 @@ use super::found::Found;
 use crate::cli::complain;
 use crate::cli::output::{plural, print};
 use hutong_core::metadata::layout::growth::Supply;
-use hutong_core::shard::peers::admin_call::AdminCall;
-use hutong_core::shard::peers::loads_wire::LoadsTold;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::loads::LoadsTold;
 use hutong_node::net::node_connection::NodeConnection;
 use hutong_protocol::model::text::printable;
 

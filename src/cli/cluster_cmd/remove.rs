@@ -15,7 +15,7 @@ use crate::cli::progress::Progress;
 use crate::cli::topic::delete::delete_for_good;
 use hutong_client::connection::Endpoint;
 use hutong_core::metadata::layout::{BEING_REMOVED, NodeState, OVERTAKEN, STILL_NEEDED};
-use hutong_core::shard::peers::admin_call::{self, AdminCall, Change, REMOVALS_FROM};
+use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, Change, REMOVALS_FROM};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::text::printable;
 

@@ -13,7 +13,7 @@ use crate::cli::output::print;
 use hutong_client::queue::holding::{Subscription, retention_ms, subscriptions, waits_by_default};
 use hutong_client::topic::settings::settings;
 use hutong_core::metadata::layout::OVERTAKEN;
-use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The Raft group that holds the catalog. Its leader decides on the cluster's feature level.

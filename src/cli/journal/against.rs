@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::Endpoint;
 use hutong_client::login::Login;
-use hutong_core::shard::peers::repair_wire::{EntrySum, JournalPlace};
+use hutong_core::shard::peers::wire::repair::{EntrySum, JournalPlace};
 use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;

@@ -7,7 +7,7 @@ use super::super::FoundBad;
 use super::against::{Against, Compared, SCOPE, check_kept, connect};
 use crate::cli::output::print_as;
 use hutong_client::login::Login;
-use hutong_core::shard::peers::repair_wire::JournalPlace;
+use hutong_core::shard::peers::wire::repair::JournalPlace;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Position;

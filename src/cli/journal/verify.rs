@@ -29,7 +29,7 @@ use hutong_core::replica::Members;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::log::arrival_times::Mark;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
-use hutong_core::shard::peers::repair_wire::EntrySum;
+use hutong_core::shard::peers::wire::repair::EntrySum;
 use hutong_core::transactions;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::kafka::record_batch;

@@ -1,6 +1,6 @@
 //! The journal cache as a whole: the `recent` entries, and the `older` ones before them.
 //!
-//! The shard decides how many older entries each journal keeps (`shard/turn/cache`). Consumers,
+//! The shard decides how many older entries each journal keeps (`shard/storage/cache`). Consumers,
 //! followers and jobs read them in place of the disk. The scrub and repairs never do, since they
 //! must see what the disk has.
 

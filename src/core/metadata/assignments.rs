@@ -2,8 +2,8 @@
 //!
 //! The brokers of a node share its disk, and a Raft group decides on which of them its replicas
 //! run. But Kafka's tools only consider a reassignment complete if they get their own list back. So
-//! the catalog keeps the list, and `shard/cluster/replicas` names and orders the real replicas by
-//! it.
+//! the catalog keeps the list, and `shard/cluster/view/replicas` names and orders the real replicas
+//! by it.
 
 use std::collections::BTreeMap;
 

@@ -28,7 +28,7 @@ use hutong_core::replica::members::Members;
 use hutong_core::shard::boundary::ages::AgeNotes;
 use hutong_core::shard::log::checkpoint::Checkpoint;
 pub use hutong_core::shard::log::retention::{HELD, HOLD_LONGER};
-use hutong_core::shard::peers::admin_call::Formation;
+use hutong_core::shard::peers::wire::admin_call::Formation;
 pub use hutong_core::shard::restore::expiry::Expired;
 use hutong_core::shard::restore::last_node::restore_catalog;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};

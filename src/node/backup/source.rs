@@ -18,7 +18,7 @@ use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::buffer::align_up;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
-use hutong_core::shard::peers::backup_wire::{encode_listing, put_identity};
+use hutong_core::shard::peers::wire::backup::{encode_listing, put_identity};
 use hutong_protocol::limits::FILE_PART_BYTES_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 

@@ -25,7 +25,7 @@ use hutong_core::packs::claim_names::ClaimKind;
 use hutong_core::packs::claims::{LiveObjects, Objects};
 use hutong_core::packs::{Name, collector};
 use hutong_core::shard::boundary::bucket::BucketEvent;
-use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 
 /// How long another node may take to answer a backup's request, or to confirm the settings. Its
 /// disk may be very busy.

@@ -14,7 +14,7 @@ use crate::os::random::random;
 use hutong_core::metadata::legacy::UNNAMED_LEVEL;
 use hutong_core::metadata::placement::replicas;
 use hutong_core::shard::NodeAddress;
-use hutong_core::shard::peers::admin_call::Formation;
+use hutong_core::shard::peers::wire::admin_call::Formation;
 use hutong_core::shard::restore::last_node::LastNode;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;

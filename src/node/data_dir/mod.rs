@@ -40,7 +40,7 @@ use crate::os::file_system;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::replica::vote::VOTE_FILE_BYTES;
 use hutong_core::shard::NodeAddress;
-use hutong_core::shard::peers::admin_call::Formation;
+use hutong_core::shard::peers::wire::admin_call::Formation;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX, JOURNAL_WRITES_IN_FLIGHT_MAX, SEGMENT_BYTES_MIN,
     SEGMENTS_AHEAD,

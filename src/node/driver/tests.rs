@@ -24,7 +24,7 @@ use crate::os::channel;
 use crate::os::clock::Clock;
 use crate::os::executor::{spawn_local, start_executor};
 use hutong_core::shard::NodeAddress;
-use hutong_core::shard::peers::admin_call::Formation;
+use hutong_core::shard::peers::wire::admin_call::Formation;
 use hutong_protocol::limits::{FRAME_BYTES_MAX, MemorySizes};
 use hutong_protocol::model::ids::{ListenerId, NodeId, RaftGroupId, ShardId};
 use hutong_protocol::model::release::FeatureLevel;

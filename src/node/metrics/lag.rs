@@ -11,7 +11,7 @@ use super::ask;
 use crate::mail::{Mailbox, Question};
 use crate::net::node_connection::NodeConnection;
 use hutong_core::shard::boundary::ends::{EndsPart, PartitionEnds};
-use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_core::shard::report::lag::{OffsetsFrom, OffsetsPart};
 use hutong_protocol::limits::METRICS_OFFSETS_MAX;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, shard_of_group};

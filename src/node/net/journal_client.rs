@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use super::node_connection::NodeConnection;
 use hutong_core::metadata::layout::Layout;
 use hutong_core::shard::peers::hello::Hello;
-use hutong_core::shard::peers::repair_wire::{
+use hutong_core::shard::peers::wire::repair::{
     self, JournalPlace, JournalQuestion, NoSums, NotHeld, Sums,
 };
 use hutong_core::shard::peers::wire::{self, Request};
@@ -113,7 +113,7 @@ impl JournalClient {
             let address = self.address.clone();
             let question = Request::Journal(JournalQuestion::Sums(place));
             let answer = self.connection(place.group)?.ask(&question)?;
-            match repair_wire::sums(&answer).with_context(|| format!("{address} says nonsense"))? {
+            match repair::sums(&answer).with_context(|| format!("{address} says nonsense"))? {
                 Ok(sums) => return Ok(Some(sums)),
                 Err(NoSums::NotHere) => return Ok(None),
                 Err(NoSums::Busy) => std::thread::sleep(BUSY_PAUSE),
@@ -142,7 +142,7 @@ impl JournalClient {
         let address = self.address.clone();
         let question = Request::Journal(JournalQuestion::Held(place));
         let answer = self.connection(place.group)?.ask(&question)?;
-        repair_wire::held(&answer).with_context(|| format!("{address} says nonsense"))
+        repair::held(&answer).with_context(|| format!("{address} says nonsense"))
     }
 
     /// The positions at which the other node's journal of a Raft group is damaged, and for which no
@@ -153,7 +153,7 @@ impl JournalClient {
     pub fn damaged(&mut self, group: RaftGroupId) -> Result<Vec<JournalPlace>> {
         let address = self.address.clone();
         let answer = self.connection(group)?.ask(&Request::Damaged { group })?;
-        repair_wire::damaged(&answer).with_context(|| format!("{address} says nonsense"))
+        repair::damaged(&answer).with_context(|| format!("{address} says nonsense"))
     }
 
     /// Sends the other node an entry that is damaged in its journal, committed or not. `node` is

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 
 use crate::os::program;
-use hutong_core::shard::peers::admin_call::{self, AdminCall};
 use hutong_core::shard::peers::hello::{ADMIN_CLIENT, Hello, hello_answer};
 use hutong_core::shard::peers::refusal::Refusal;
 use hutong_core::shard::peers::wire::Request;
+use hutong_core::shard::peers::wire::admin_call::{self, AdminCall};
 use hutong_protocol::duplex::{self, Frames, Kind, Outstanding};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 use hutong_tls::client::{ClientStream, is_tls_record};

@@ -26,10 +26,10 @@ use hutong_core::shard::ShardConfig;
 use hutong_core::shard::peers::handshake::own_hello;
 use hutong_core::shard::peers::hello::{ADMIN_CLIENT, Hello, put_hello_answer};
 use hutong_core::shard::peers::refusal::refusal_of_admin_client;
-use hutong_core::shard::peers::repair_wire::{
+use hutong_core::shard::peers::wire::Request;
+use hutong_core::shard::peers::wire::repair::{
     JournalQuestion, NoSums, NotHeld, Sums, put_held, put_sums,
 };
-use hutong_core::shard::peers::wire::Request;
 use hutong_core::shard::repair::at_start::{BEHIND_ALL, held};
 use hutong_protocol::duplex::{self, Frames, Kind};
 use hutong_protocol::limits::{JOURNAL_QUESTIONS_MAX, SMALL_FRAME_BYTES_MAX};

@@ -8,7 +8,7 @@ use anyhow::{Error, Result, bail};
 use crate::config::Config;
 use crate::net::node_connection::NodeConnection;
 use hutong_core::shard::NodeAddress;
-use hutong_core::shard::peers::admin_call::{AdminCall, Formation, Joining};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Formation, Joining};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_tls::NodeTls;
 

@@ -18,7 +18,7 @@ use crate::disk::segment_source::DirSource;
 use crate::net::journal_client::JournalClient;
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::replica::vote::VOTE_FILE_BYTES;
-use hutong_core::shard::peers::repair_wire::{JournalPlace, NotHeld};
+use hutong_core::shard::peers::wire::repair::{JournalPlace, NotHeld};
 use hutong_core::shard::repair::at_start::{
     BEHIND_ALL, DamageAtStart, OtherNode, Repaired, RunningNode, Target, Write, give_held,
     rewrite_headers,

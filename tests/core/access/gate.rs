@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use hutong_core::shard::boundary::access::TlsPeer;
-use hutong_core::shard::peers::admin_call::{self, AdminCall, Change};
 use hutong_core::shard::peers::handshake::own_hello;
 use hutong_core::shard::peers::hello::{Hello, hello_answer};
-use hutong_core::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use hutong_core::shard::peers::wire::Request;
+use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, Change};
+use hutong_core::shard::peers::wire::repair::{JournalPlace, JournalQuestion};
 use hutong_core::shard::{NodeAddress, ShardConfig};
 use hutong_protocol::duplex::{self, Kind, Serial};
 use hutong_protocol::model::ids::{ConnectionId, NodeId, RaftGroupId};

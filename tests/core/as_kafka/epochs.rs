@@ -1,7 +1,7 @@
 //! Tests that a leader epoch never falls under one topic name, and that all requests agree on it.
 
 use super::{create, described, raise, three_nodes};
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{self, batches};
 use hutong_protocol::model::ids::NodeId;

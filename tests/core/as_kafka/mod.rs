@@ -9,7 +9,7 @@ mod settings;
 
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 
-use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::Cluster;

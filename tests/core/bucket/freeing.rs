@@ -2,7 +2,7 @@
 
 use crate::bucket::*;
 use hutong_core::shard::boundary::bucket::BucketState;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::bucket_fields::TieredSize;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::NodeId;

@@ -2,7 +2,7 @@
 
 use crate::bucket::*;
 use hutong_core::shard::boundary::bucket::{BucketEvent, BucketState};
-use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 
 const KEPT: (&str, &str) = ("local.retention.ms", "-1");
 

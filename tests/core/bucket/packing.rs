@@ -2,7 +2,7 @@
 
 use crate::bucket::*;
 use hutong_core::shard::boundary::bucket::BucketState;
-use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_protocol::limits::PACKS_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::transactions::{Producer as Transactional, Protocol};

@@ -3,7 +3,7 @@
 use hutong_core::metadata::Layout;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::Cluster;

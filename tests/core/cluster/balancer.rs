@@ -1,6 +1,6 @@
 //! Tests when the cluster moves leaders by their load, and when it leaves them alone.
 
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};

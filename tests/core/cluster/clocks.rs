@@ -1,6 +1,6 @@
 //! Tests that wrong clocks don't delete records.
 
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::{Cluster, Outcome};

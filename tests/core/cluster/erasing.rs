@@ -2,7 +2,7 @@
 
 use crate::cluster::settled::{offsets, put, put_into};
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::{Cluster, Outcome};
 

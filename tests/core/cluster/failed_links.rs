@@ -2,7 +2,7 @@
 
 use hutong_core::shard::boundary::access::TlsPeer;
 use hutong_core::shard::input::Input;
-use hutong_core::shard::peers::admin_call::{AdminCall, Change};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
 use hutong_protocol::limits::JOURNAL_ENTRIES_IN_FLIGHT_MAX;

@@ -2,7 +2,7 @@
 
 use hutong_core::metadata::layout::growth::Room;
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::create_topic;

@@ -1,7 +1,7 @@
 //! Tests that a single node can continue after all other nodes are lost for good.
 
 use crate::cluster::add;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::{Cluster, Outcome};
 

@@ -5,7 +5,7 @@ use crate::cluster::settled::{put_into, restart_keeping};
 use hutong_core::shard::boundary::files::{FileQuestion, GroupFile};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::READ_CHUNK_BYTES;

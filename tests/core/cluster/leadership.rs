@@ -1,7 +1,7 @@
 //! Tests that a leader hands over, and which node leads if the preferred leader can't or must not.
 
 use crate::cluster::with_roles;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_testkit::{Cluster, Outcome};
 

@@ -1,7 +1,7 @@
 //! Tests nodes that come back with files of a group that are missing, or older than the rest.
 
 use crate::cluster::older_copies::{produce, three};
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::{Cluster, Disk, Outcome};
 

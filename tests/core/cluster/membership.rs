@@ -8,7 +8,7 @@ use hutong_core::metadata::layout::room::DiskUse;
 use hutong_core::shard::input::{DiskSpace, Input};
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId};
 use hutong_testkit::requests::{create_topic, metadata};

@@ -56,7 +56,7 @@ mod undecodable;
 
 use kafka_protocol::messages::ApiVersionsRequest;
 
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::Producer;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};

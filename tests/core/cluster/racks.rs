@@ -5,7 +5,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{ElectLeadersRequest, FetchRequest, MetadataRequest, TopicName};
 
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
 use hutong_protocol::model::ids::NodeId;

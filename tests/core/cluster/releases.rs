@@ -2,7 +2,7 @@
 //! release. Once the level has risen, no node can do that any more.
 
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::admin_call::{AdminCall, Change};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_testkit::{Cluster, Outcome};

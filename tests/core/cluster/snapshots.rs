@@ -2,7 +2,7 @@
 
 use crate::cluster::readiness::{assert_stays, is_ready, uncounted};
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_core::shard::repair::at_start::Repaired;
 use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::kafka::record_batch::Producer;

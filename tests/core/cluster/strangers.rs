@@ -3,8 +3,8 @@
 
 use crate::cluster::with_roles;
 use hutong_core::shard::NodeAddress;
-use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_core::shard::peers::wire::PROTOCOL_VERSION;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::{Cluster, Outcome};
 

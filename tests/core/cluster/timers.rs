@@ -1,6 +1,6 @@
 //! Tests work that time alone asks for. Neither load nor restarts may put it off.
 
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::Producer;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};

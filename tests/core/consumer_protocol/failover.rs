@@ -4,7 +4,7 @@ use kafka_protocol::messages::ListGroupsRequest;
 
 use super::script::scripts;
 use hutong_core::metadata::placement::coordinator_of;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::Cluster;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::moves::relocate;
 use hutong_core::shard::ShardConfig;
 use hutong_core::shard::boundary::ages::AgeNotes;
-use hutong_core::shard::peers::admin_call::{AdminCall, Change};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_protocol::kafka::fetch::{ARRIVAL_TAG, UNDELAYED_TAG};
 use hutong_protocol::kafka::mirror::{CopiedRange, MIRROR_ACKS};
 use hutong_protocol::kafka::record_batch::{self, Producer, build_batch};

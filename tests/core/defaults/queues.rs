@@ -1,6 +1,6 @@
 //! Tests of what a queue without settings delivers and keeps.
 
-use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_protocol::kafka::queue_headers::DELIVER_AT;
 use hutong_protocol::kafka::record_batch::{self, NewHeader, NewRecord, build_full_batch};
 use hutong_protocol::kafka::share::Verdict::{Accept, Release};

@@ -4,7 +4,7 @@ mod resets;
 
 use hutong_core::metadata::{Catalog, Command};
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::admin_call::{AdminCall, Change};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::{FeatureLevel, Release};

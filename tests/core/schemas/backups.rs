@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{append, topic};
 use hutong_core::shard::peers::backup_point::{BackupPoint, Indexes, Shards};
-use hutong_core::shard::peers::backup_wire::GroupPoint;
+use hutong_core::shard::peers::wire::backup::GroupPoint;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::Cluster;
 use hutong_testkit::transactions::Layout;

@@ -1,6 +1,6 @@
 //! Tests transactions whose groups have no node in common, move, or are lost.
 
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::trash_fields::Deletion;
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::Cluster;

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::InitProducerIdRequest;
 
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::NodeId;

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::admin_fields::{Cause, Certainty, LOSSES_TAG, Loss};
 use hutong_protocol::kafka::record_batch::{self, NewRecord, build_full_batch};
 use hutong_protocol::kafka::share::Verdict;

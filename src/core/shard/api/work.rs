@@ -41,6 +41,7 @@ impl ApiWork<'_> {
         self.apis.fetching(self.config, self.cluster, self.groups, self.clients, repairs, outputs)
     }
 
+    /// The storage, for a request that concerns dense files.
     pub(crate) fn storage_work(&mut self) -> StorageWork<'_> {
         StorageWork {
             config: self.config,

@@ -614,12 +614,7 @@ mod tests {
         let config = config();
         let mut control =
             CatalogControl::new(Catalog::new(1, &config.formed, FeatureLevel::NEWEST));
-        let mut groups = RaftGroups::new(
-            config.shard,
-            config.shards,
-            Vec::new(),
-            hutong_protocol::model::time::Time(0),
-        );
+        let mut groups = RaftGroups::new(config.shard, config.shards, Vec::new(), Time(0));
         let changes = vec![("n".repeat(10_000), ConfigChange::Delete)];
         let command = Command::AlterBrokerConfig { changes, replace_all: false };
         let (cluster, outputs) = (ClusterView::new(&config), &mut VecDeque::new());

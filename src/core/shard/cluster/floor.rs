@@ -11,11 +11,11 @@
 use std::time::Duration;
 
 use crate::metadata::{Applied, Catalog, CatalogError, legacy};
-use crate::shard::api::admin::features::obstacles;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
 use crate::shard::cluster::level::Upgrade;
+use crate::shard::cluster::level::obstacles;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_protocol::model::release::FeatureLevel;

@@ -6,13 +6,13 @@ use std::time::Duration;
 use crate::metadata::BalanceMode;
 use crate::metadata::layout::loads::PartitionLoad;
 use crate::replica::ballot::HeardLeader;
-use crate::shard::api::moving::sizes;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::gossip::{GroupReport, InSync, Overview, ShardReport, Staleness};
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::work::ClusterWork;
+use crate::shard::log::moves::sizes;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::time::{Now, Time};
 
@@ -38,6 +38,7 @@ impl Cluster {
         before.own != overview.own
     }
 
+    /// What the balancer may move.
     pub(crate) fn balance_mode(&self, config: &ShardConfig) -> BalanceMode {
         self.control.catalog.broker_config().balance.mode(config.formed_level)
     }
@@ -61,7 +62,7 @@ impl ClusterWork<'_> {
         }
     }
 
-    /// The report for shard 0: the sizes of the groups that this shard leads, and their busiest partitions.
+    /// The sizes of the groups that this shard leads, and their busiest partitions, for shard 0.
     pub(crate) fn own_report(&mut self, now: Time) -> ShardReport {
         self.cluster.next_report = now + REPORT_INTERVAL;
         let partitions = self.busiest_partitions();
@@ -103,6 +104,7 @@ impl ClusterWork<'_> {
         busiest.into_iter().filter_map(load).collect()
     }
 
+    /// Notes which replicas of a group are in sync, and tells the other shards if that is new.
     pub(crate) fn spread_in_sync(&mut self, in_sync: InSync) {
         if self.learn_in_sync(&in_sync) {
             self.cluster.view.tell_shards(&ShardMessage::InSync(in_sync), self.outputs);
@@ -156,11 +158,13 @@ impl ClusterWork<'_> {
         true
     }
 
+    /// Notes the state of a node, and tells the other shards.
     pub(crate) fn spread_node(&mut self, id: NodeId, node: Node) {
         self.cluster.view.learn_node(id, node.clone());
         self.cluster.view.tell_shards(&ShardMessage::Node { id, node }, self.outputs);
     }
 
+    /// A node has announced a clean shutdown.
     pub(crate) fn on_node_leaves(&mut self, id: NodeId, now: Now) {
         self.cluster.view.leaves(id, now.time);
         self.cluster.view.tell_shards(&ShardMessage::Leaves { id }, self.outputs);

@@ -134,6 +134,7 @@ impl Holding<'_> {
         }
     }
 
+    /// Asks for a group's directory, if this node should hold the group and doesn't.
     pub(crate) fn create_if_missing(&mut self, layout: &Layout, group: RaftGroupId) {
         let node = self.config.node;
         let is_holder = layout.holders(group).contains(&node);
@@ -239,6 +240,7 @@ impl Holding<'_> {
         self.cluster.has_leavers = is_last && self.groups.iter().any(RaftGroup::minds_others);
     }
 
+    /// Takes each group that is led here one step towards the members in the layout.
     pub(crate) fn change_members(&mut self) {
         let node = self.config.node;
         let Some(layout) = self.control.layout() else { return };

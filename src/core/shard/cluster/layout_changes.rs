@@ -10,7 +10,7 @@ use crate::metadata::{Layout, Topic};
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::state::State;
 use crate::shard::cluster::Cluster;
-use crate::shard::peers::admin_call::Change;
+use crate::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 impl Cluster {

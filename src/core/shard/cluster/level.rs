@@ -18,7 +18,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::metadata::{Applied, Catalog, CatalogError, Command};
-use crate::shard::api::admin::features::held_up;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -274,4 +273,47 @@ impl Upgrade<'_> {
 pub(crate) fn level_on_disk(catalog: &Catalog, groups: &[RaftGroup]) -> FeatureLevel {
     let raised = groups.iter().filter_map(|group| group.log.level_appended());
     raised.fold(catalog.level(), FeatureLevel::max)
+}
+
+/// The nodes that keep the cluster from rising to the feature level `to`, each with the reason.
+/// `None` if all nodes support it.
+pub(crate) fn obstacles(
+    config: &ShardConfig,
+    catalog: &Catalog,
+    peers: &Peers,
+    to: FeatureLevel,
+) -> Option<String> {
+    let mut reasons = Vec::new();
+    for node in catalog.layout().nodes.keys() {
+        let program = match *node == config.node {
+            true => Some(&config.release),
+            false => peers.program_of(*node),
+        };
+        match program {
+            None => reasons.push(format!("node {node} can't be reached")),
+            Some(program) if program.level < to => {
+                reasons.push(format!("node {node} runs {program}"));
+            }
+            Some(_) => {}
+        }
+    }
+    (!reasons.is_empty()).then(|| reasons.join(", "))
+}
+
+/// The message that says why the feature level `to` is refused, and what to do. `None` if all nodes
+/// support it.
+pub(crate) fn held_up(
+    config: &ShardConfig,
+    catalog: &Catalog,
+    peers: &Peers,
+    to: FeatureLevel,
+) -> Option<String> {
+    let obstacles = obstacles(config, catalog, peers, to)?;
+    Some(format!(
+        "The cluster stays at level {}: {obstacles}. Level {to} needs release {} or a later one on \
+         every node. Start the nodes that are missing, or remove those that are gone for good \
+         with 'hutong cluster remove', and try again.",
+        catalog.level(),
+        to.release()
+    ))
 }

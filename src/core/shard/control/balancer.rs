@@ -16,7 +16,7 @@ use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::control::reports::REPORT_LIFE;
 use crate::shard::control::traffic_window::TrafficWindow;
 use crate::shard::control::work::Controlling;
-use crate::shard::peers::stats::{BALANCER_MOVES_MAX, BalancerMove};
+use crate::shard::peers::wire::stats::{BALANCER_MOVES_MAX, BalancerMove};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};

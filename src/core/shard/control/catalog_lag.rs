@@ -1,4 +1,4 @@
-//! On shard 0: notices that this node's catalog stays behind that of another node.
+//! Notices that this node's catalog stays behind that of another node.
 //!
 //! Such a node would accept records for deleted topics, and let deleted users log in. So it stops
 //! serving clients, as a fenced broker does in Kafka. Only gossip about a newer catalog has that

@@ -1,4 +1,4 @@
-//! On shard 0: a quorum read of group 0. It confirms that this node's catalog has every change that
+//! A quorum read of group 0. It confirms that this node's catalog has every change that
 //! was committed before some moment. The read barrier for deletions needs that
 //! (`log/read_barrier`).
 //!

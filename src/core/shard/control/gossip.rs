@@ -5,8 +5,8 @@ use crate::shard::boundary::gossip::{CatalogMark, Overview, ShardReport, Stalene
 use crate::shard::boundary::state::State;
 use crate::shard::control::confirmations::Confirmed;
 use crate::shard::control::work::Controlling;
-use crate::shard::peers::gossip_wire::Gossip;
-use crate::shard::peers::snapshot_wire::ReplicaStatus;
+use crate::shard::peers::wire::gossip::Gossip;
+use crate::shard::peers::wire::snapshot::ReplicaStatus;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, ShardId};
 use hutong_protocol::model::time::{Now, Time};
 

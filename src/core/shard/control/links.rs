@@ -1,4 +1,4 @@
-//! On shard 0: a gossip-based failure detector. It finds out which nodes run, and which of them
+//! A gossip-based failure detector. It finds out which nodes run, and which of them
 //! don't reach each other.
 //!
 //! Each node's gossip names the nodes that it hears. A third node forwards that gossip to the nodes
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::shard::boundary::gossip::{Overview, Staleness};
-use crate::shard::peers::gossip_wire::Gossip;
+use crate::shard::peers::wire::gossip::Gossip;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::Time;
 

@@ -1,4 +1,4 @@
-//! On shard 0: the sizes and the traffic of all Raft groups, as their leaders report them.
+//! The sizes and the traffic of all Raft groups, as their leaders report them.
 //!
 //! The traffic is an exponentially weighted moving average (EWMA). A leader reports where its
 //! journal ends, and not a rate. A position is the same on every node, so the average continues

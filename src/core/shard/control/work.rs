@@ -30,11 +30,13 @@ pub(crate) struct Controlling<'a> {
 }
 
 impl Controlling<'_> {
+    /// Proposes a layout to the catalog. `waiter` gets the result.
     pub(crate) fn propose_layout(&mut self, layout: Layout, waiter: CommandWaiter) {
         let command = Command::SetLayout { layout: Box::new(layout) };
         self.cluster.propose(command, waiter, self.groups, self.outputs);
     }
 
+    /// The loads of all groups, with the limits on where replicas may go.
     pub(crate) fn loads_for_replicas(&self) -> Loads {
         let loads = self.plane.reports.loads(&self.cluster.control.catalog);
         self.cluster.loads_for_replicas(loads, self.disk_space)

@@ -1,5 +1,5 @@
-//! The records of a group that are in the bucket, as this member knows them. `shard/storage/settle` moves
-//! them there.
+//! The records of a group that are in the bucket, as this member knows them. `shard/storage/settle`
+//! moves them there.
 //!
 //! A *pack* is an object in the bucket with blocks of records. A partition's *packed end* is the
 //! offset before which its records are in packs. The *pack list* says which pack has which block,

@@ -1,4 +1,5 @@
-//! The records of a group that have left its journal for dense files. `shard/storage/settle` moves them.
+//! The records of a group that have left its journal for dense files. `shard/storage/settle` moves
+//! them.
 //!
 //! Such records are *settled*. The *manifest* lists the dense files and their blocks. A *kept*
 //! segment is a segment of the journal that has become a dense file as it is.

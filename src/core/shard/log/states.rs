@@ -1,7 +1,7 @@
 //! The kinds of replicated state that a Raft group keeps beside its records. Each follows the
 //! pattern that [`crate::replicated`] describes.
 //!
-//! A new kind gets a run in `journal/format`, its lines in this file, a handler in `clients`, and
+//! A new kind gets a run in `journal/format`, its lines in this file, a handler in `api`, and
 //! an arm in `turn/applied`. Appending, replaying, checkpoints and snapshots need no change.
 
 use crate::coordinator::{self, Coordinator};

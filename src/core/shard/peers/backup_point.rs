@@ -30,7 +30,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::shard::peers::backup_wire::GroupPoint;
+use crate::shard::peers::wire::backup::GroupPoint;
 use hutong_protocol::limits::BACKUP_HOLD_MS_MAX;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::position::LogIndex;
@@ -49,12 +49,12 @@ pub trait Shards {
     fn count(&self) -> usize;
 
     /// Asks a shard for the state of its groups
-    /// ([`AdminCall::BackupPoint`](super::admin_call::AdminCall::BackupPoint)). `None` if no answer
-    /// comes.
+    /// ([`AdminCall::BackupPoint`](super::wire::admin_call::AdminCall::BackupPoint)). `None` if no
+    /// answer comes.
     fn ask(&mut self, shard: usize, hold_ms: u32) -> Option<Vec<GroupPoint>>;
 
-    /// The answer to [`AdminCall::SchemasPoint`](super::admin_call::AdminCall::SchemasPoint), if
-    /// one comes.
+    /// The answer to [`AdminCall::SchemasPoint`](super::wire::admin_call::AdminCall::SchemasPoint),
+    /// if one comes.
     fn ask_for_schemas(&mut self, shard: usize) -> Option<Vec<GroupPoint>>;
 
     /// The last entry of each leader, committed or not.

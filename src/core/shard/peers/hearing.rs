@@ -8,15 +8,15 @@ use crate::shard::boundary::endpoints::Endpoints;
 use crate::shard::boundary::gossip::{CatalogMark, MembersTold};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::LogAnswer;
-use crate::shard::peers::admin_call::AdminCall;
-use crate::shard::peers::gossip_wire::Gossip;
 use crate::shard::peers::hello::{ADMIN_CLIENT, Hello};
 use crate::shard::peers::kinds::{Answer, RequestKind, Senders};
 use crate::shard::peers::link::Asked;
 use crate::shard::peers::relay::ANSWERED;
-use crate::shard::peers::repair_wire::{self, JournalPlace, JournalQuestion};
-use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
-use crate::shard::peers::snapshot_wire::{Offer, PartHead, ReplicaStatus};
+use crate::shard::peers::wire::admin_call::AdminCall;
+use crate::shard::peers::wire::gossip::Gossip;
+use crate::shard::peers::wire::repair::{self, JournalPlace, JournalQuestion};
+use crate::shard::peers::wire::settled::{SettledAnswer, SettledQuestion};
+use crate::shard::peers::wire::snapshot::{Offer, PartHead, ReplicaStatus};
 use crate::shard::peers::wire::{self, NotUnderstood, Request};
 use crate::shard::peers::{Peers, hello};
 use hutong_protocol::duplex::{Frame, Frames, Kind};
@@ -398,7 +398,7 @@ impl Peers {
             }
             (Asked::Held { group, at }, Some(from)) => {
                 let place = JournalPlace { group, at, previous_crc: None };
-                let entry = repair_wire::held(payload)?.map(Bytes::from);
+                let entry = repair::held(payload)?.map(Bytes::from);
                 self.events.extend(entry.map(|entry| PeerEvent::Given { from, place, entry }));
             }
             (Asked::Probe, _) => {

@@ -6,7 +6,7 @@
 
 use crate::metadata::legacy::UNNAMED_LEVEL;
 use crate::shard::boundary::endpoints::Endpoints;
-use crate::shard::peers::fields::{
+use crate::shard::peers::wire::fields::{
     NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, endpoints, nodes, put_endpoints,
     put_nodes, put_text,
 };

@@ -7,7 +7,7 @@
 //! The compiler then points to each place that must handle the request: its fields and encoding in
 //! `wire`, and what a shard does with it in `hearing`. Tests require an example of its bytes
 //! (`kinds/tests`) and a line in `docs/dev/peer-protocol.md`. Nodes that haven't opened their
-//! journals yet refuse the request, unless it is a question about journals (`repair_wire`).
+//! journals yet refuse the request, unless it is a question about journals (`wire/repair`).
 //!
 //! `Request::Hello` and `Request::AdminCall` aren't in the list. They begin with magic bytes in
 //! place of a number.

@@ -15,18 +15,8 @@
 //! `Peers` owns the connections. Its code changes no other part of the shard.
 //!
 //! - `kinds`: the list of all requests between nodes. A new request begins with a line here
-//! - `wire`: encodes and decodes the messages between nodes
-//! - `fields`: the fields that many messages have
-//! - `snapshot_wire`, `repair_wire`, `settled_wire`: the encoding of messages about snapshots,
-//!   about journal entries and about settled records
-//! - `schema_wire`: the encoding of the requests about the schema registry's topic
-//! - `gossip_wire`: a node's gossip about itself, and its encoding
-//! - `admin_call`, `admin_answers`: the encoding of admin calls, which come from tools and from
-//!   nodes that want to join, and of their answers
-//! - `loads_wire`: the encoding of the groups' loads, for tools
-//! - `backup_wire`: the encoding of a backup's requests for files and commit indexes
+//! - `wire/`: encodes and decodes the messages between nodes, and the admin calls
 //! - `backup_point`: the protocol by which a backup finds a consistent backup point in all journals
-//! - `stats`: a shard's statistics of traffic and latencies for the web UI, and their encoding
 //! - `link`: one connection
 //! - `dials`: decides which shards of other nodes this shard dials, and when
 //! - `greetings`: dials nodes that should have dialed this one
@@ -59,13 +49,8 @@ use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, NodeId, RaftG
 use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_protocol::model::time::Time;
 
-mod admin_answers;
-pub mod admin_call;
 pub mod backup_point;
-pub mod backup_wire;
 mod dials;
-mod fields;
-pub mod gossip_wire;
 mod greetings;
 pub mod handshake;
 mod hearing;
@@ -73,15 +58,9 @@ pub mod hello;
 pub mod kinds;
 mod layouts;
 pub mod link;
-pub mod loads_wire;
 pub mod refusal;
 mod relay;
-pub mod repair_wire;
-mod schema_wire;
-pub mod settled_wire;
-pub mod snapshot_wire;
 mod speaking;
-pub mod stats;
 pub mod trust;
 pub mod wire;
 

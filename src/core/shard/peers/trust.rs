@@ -2,10 +2,10 @@
 //! `clients/access/gate` decides which connections have it.
 
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::admin_call::{self, AdminCall};
 use crate::shard::peers::hello::{self, ADMIN_CLIENT, Refusal};
 use crate::shard::peers::kinds::RequestKind;
 use crate::shard::peers::wire::Request;
+use crate::shard::peers::wire::admin_call::{self, AdminCall};
 use crate::shard::peers::{PeerEvent, Peers};
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Time;

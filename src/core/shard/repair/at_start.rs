@@ -42,7 +42,7 @@ use crate::journal::segments::Segments;
 use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::replica::vote::VoteFile;
 use crate::shard::boundary::config::ShardConfig;
-use crate::shard::peers::repair_wire::{JournalPlace, NotHeld};
+use crate::shard::peers::wire::repair::{JournalPlace, NotHeld};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Position, Term};

@@ -9,7 +9,7 @@ use crate::journal::Journal;
 use crate::journal::buffer::Buffer;
 use crate::journal::format::EntryHead;
 use crate::journal::reader::{Behind, scan};
-use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::peers::wire::repair::JournalPlace;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::position::Position;

@@ -15,7 +15,7 @@ use super::{FetchedEntry, Reading, Repair, Repairs, State, limit};
 use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::repair_wire::{JournalPlace, put_damaged};
+use crate::shard::peers::wire::repair::{JournalPlace, put_damaged};
 use crate::shard::replication::checksum_chain::Authenticity;
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
 use hutong_protocol::limits::{DAMAGED_PLACES_TOLD_MAX, ENTRY_ALIGN_BYTES, REPAIRS_IN_FLIGHT_MAX};

@@ -4,6 +4,9 @@
 //! The journals of a group are the same on all its nodes, byte for byte. So an entry that is
 //! damaged here lies undamaged at the same position of another node.
 //!
+//! The state here belongs to `storage::Storage`, so this code may also change the Raft groups and
+//! the peers.
+//!
 //! - `scrub`: reads all journals slowly, to find damaged entries
 //! - `trace`: verifies old entries by following the checksum chain to later ones, and finds stale
 //!   entries

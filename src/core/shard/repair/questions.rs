@@ -4,7 +4,7 @@ use super::entry_scan::{EntryScan, Scanned};
 use super::{FoundBy, Reading, Repair, limit};
 use crate::journal::buffer::Buffer;
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::repair_wire::{
+use crate::shard::peers::wire::repair::{
     EntrySum, JournalPlace, JournalQuestion, NoSums, NotHeld, Sums, put_held, put_sums,
 };
 use crate::shard::replication::RaftGroup;

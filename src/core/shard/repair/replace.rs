@@ -12,7 +12,7 @@ use super::{
 use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::peers::wire::repair::JournalPlace;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::GroupIndex;
 use hutong_protocol::limits::{DAMAGED_PLACES_MAX, REPAIRS_IN_FLIGHT_MAX};

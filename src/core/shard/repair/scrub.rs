@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::entry_scan::{EntryScan, Scanned};
 use super::{FoundBy, Reading, Repair, limit};
 use crate::journal::buffer::Buffer;
-use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::peers::wire::repair::JournalPlace;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::limits::SCRUB_READ_BYTES;

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::journal::buffer::Buffer;
 use crate::journal::format::EntryHead;
-use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::peers::wire::repair::JournalPlace;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::checksum_chain::ChecksumChain;
 use hutong_protocol::limits::READ_CHUNK_BYTES;

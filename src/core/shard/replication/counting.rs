@@ -6,7 +6,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::shard::peers::snapshot_wire::ReplicaStatus;
+use crate::shard::peers::wire::snapshot::ReplicaStatus;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_protocol::model::position::{Chain, Term};

@@ -6,7 +6,7 @@ use crate::journal::Journal;
 use crate::journal::buffer::Buffer;
 use crate::journal::format::EntryHead;
 use crate::journal::reader::{Behind, scan};
-use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::peers::wire::repair::JournalPlace;
 use crate::shard::replication::checksum_chain::Judge;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
 use hutong_protocol::model::ids::{ReadId, SegmentId};

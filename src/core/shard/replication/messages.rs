@@ -8,7 +8,7 @@ use crate::replica::{Incoming, LostEntries, Outgoing};
 use crate::shard::boundary::output::{LogLevel, Output, ResponseSlice};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::entry::Undecodable;
-use crate::shard::peers::snapshot_wire::ReplicaStatus;
+use crate::shard::peers::wire::snapshot::ReplicaStatus;
 use crate::shard::peers::{Peers, wire};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::follow::ReceivedAnswer;
@@ -25,6 +25,7 @@ pub(crate) struct Replicating<'a> {
 }
 
 impl Replicating<'_> {
+    /// Passes a Raft message to its group. If the group is missing, the answer is empty.
     pub(crate) fn on_raft(
         &mut self,
         from: NodeId,
@@ -74,10 +75,12 @@ impl Replicating<'_> {
         self.peers.send_raft(message.to, group.log.id, at_once, |out| message.encode(out), buffers);
     }
 
+    /// Tells a leader how many of its entries are in this node's memory.
     pub(crate) fn answer_received(&mut self, answer: ReceivedAnswer) {
         self.peers.answer(answer.to, |out| wire::put_received(answer.term, answer.index, out));
     }
 
+    /// Tells another node the status of this node's replica.
     pub(crate) fn answer_status(&mut self, to: ReplyTo, status: ReplicaStatus) {
         self.peers.answer(to, |out| status.encode(out));
     }

@@ -1,8 +1,8 @@
 //! What a backup and the bucket's garbage collector ask of a shard's groups.
 
 use crate::shard::Shard;
-use crate::shard::peers::admin_call::AdminCall;
-use crate::shard::peers::backup_wire::{GroupPacks, GroupPoint};
+use crate::shard::peers::wire::admin_call::AdminCall;
+use crate::shard::peers::wire::backup::{GroupPacks, GroupPoint};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
 

@@ -5,7 +5,7 @@ use crate::shard::Shard;
 use crate::shard::boundary::cache::CacheUse;
 use crate::shard::clients::admission::has_acls_and_other_nodes;
 use crate::shard::control::reports::Reports;
-use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::peers::wire::repair::JournalPlace;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 

@@ -3,7 +3,7 @@
 use crate::metadata::layout::NodeState;
 use crate::shard::Shard;
 use crate::shard::boundary::config::NodeAddress;
-use crate::shard::peers::stats::{STAGES, ShardStats};
+use crate::shard::peers::wire::stats::{STAGES, ShardStats};
 use hutong_protocol::model::ids::NodeId;
 
 /// A shard's knowledge of the other nodes of its cluster.

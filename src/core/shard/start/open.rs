@@ -546,7 +546,7 @@ mod tests {
     use crate::shard::boundary::config::tests::config;
     use crate::shard::boundary::request_ids::ReplyTo;
     use crate::shard::log::in_progress::in_progress_file;
-    use crate::shard::peers::snapshot_wire::{Offer, ReplicaStatus};
+    use crate::shard::peers::wire::snapshot::{Offer, ReplicaStatus};
     use crate::shard::replication::snapshot_transfer::install::InstallWork;
     use hutong_protocol::duplex::Serial;
     use hutong_protocol::model::ids::ConnectionId;

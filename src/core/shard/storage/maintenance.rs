@@ -141,6 +141,7 @@ impl StorageWork<'_> {
         }
     }
 
+    /// A group's checkpoint was written, so its journal can be trimmed, or the write has failed.
     pub(crate) fn on_checkpoint_written(
         &mut self,
         index: GroupIndex,

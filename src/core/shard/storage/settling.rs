@@ -2,7 +2,7 @@
 
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::state::State;
-use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
+use crate::shard::peers::wire::settled::{SettledAnswer, SettledQuestion};
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::storage::settle::{Allowed, Context, Scheduler};
 use crate::shard::storage::work::StorageWork;
@@ -78,6 +78,7 @@ impl StorageWork<'_> {
         }
     }
 
+    /// Handles another member's question about settled records.
     pub(crate) fn on_settled_question(
         &mut self,
         from: NodeId,

@@ -6,7 +6,7 @@ use crate::shard::boundary::gossip::{CatalogMark, Overview};
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::output::Output;
 use crate::shard::cluster::gossip::GOSSIP_INTERVAL;
-use crate::shard::peers::gossip_wire::Gossip;
+use crate::shard::peers::wire::gossip::Gossip;
 use hutong_protocol::model::ids::{CATALOG_SHARD, RaftGroupId};
 use hutong_protocol::model::time::Time;
 
@@ -15,7 +15,6 @@ impl Shard {
     /// every tick of Raft's clock.
     pub(super) fn poll_gossip(&mut self, now: Time) {
         self.cluster_work().check_followers(now);
-
         if self.cluster.next_report <= now {
             self.report_groups(now);
             if self.config.shard == CATALOG_SHARD {
@@ -66,7 +65,6 @@ impl Shard {
         if !self.controlling().is_some_and(|mut control| control.hear_gossip(&gossip, now)) {
             return;
         }
-
         let Gossip { node, catalog, leads, shards, rack, endpoints, .. } = gossip;
         if let Some(mark) = catalog {
             self.on_catalog_mark(mark, now);

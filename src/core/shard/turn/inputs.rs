@@ -8,7 +8,7 @@ use crate::shard::boundary::input::{Input, IoFailure};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::state::State;
-use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::peers::wire::repair::JournalPlace;
 use crate::shard::replication::RaftGroup;
 use crate::shard::storage::settle::on_rotten;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ReadFor, ShardId, WriteFor};

@@ -19,7 +19,7 @@
 //!
 //! Only the code in this folder sees the whole shard. It holds the order of a turn, and routes
 //! inputs, messages and requests to the owners of the shard's state. An owner's code borrows just
-//! the parts that it changes (`handlers`). What it needs of a higher owner, it returns to the turn.
+//! the parts that it changes (`handlers`). What it wants of any other owner, it returns.
 //!
 //! - `inputs`: routes the events from disks and from other shards
 //! - `requests`, `dispatch`: read the requests of clients, and pass each to its handler

@@ -6,7 +6,7 @@ use crate::shard::boundary::input::Input;
 use crate::shard::boundary::message::{Leader, Node};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::peers::PeerEvent;
-use crate::shard::peers::snapshot_wire::ReplicaStatus;
+use crate::shard::peers::wire::snapshot::ReplicaStatus;
 use crate::shard::repair::FoundBy;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;

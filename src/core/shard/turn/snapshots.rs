@@ -4,7 +4,7 @@ use crate::shard::Shard;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::snapshot_wire::ReplicaStatus;
+use crate::shard::peers::wire::snapshot::ReplicaStatus;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::follow::ReceivedAnswer;
 use crate::shard::replication::groups::GroupIndex;

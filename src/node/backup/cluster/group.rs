@@ -17,7 +17,7 @@ use crate::backup::target::Target;
 use crate::os::aligned::AlignedMemory;
 use hutong_core::shard::boundary::files::GroupFile;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
-use hutong_core::shard::peers::backup_wire::GroupPoint;
+use hutong_core::shard::peers::wire::backup::GroupPoint;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{DenseId, NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Term;

@@ -7,7 +7,7 @@ use super::place::Contents;
 use super::shards::Survey;
 use crate::bucket::claims::Claim;
 use hutong_core::packs::claim_names::ClaimName;
-use hutong_core::shard::peers::backup_wire::{GroupPacks, GroupPoint};
+use hutong_core::shard::peers::wire::backup::{GroupPacks, GroupPoint};
 use hutong_protocol::model::ids::RaftGroupId;
 
 /// The newest readable backup of the cluster, in the bucket that gets the next backup.

@@ -10,7 +10,7 @@ use crate::disk::budget::{DiskShare, DiskUser};
 use crate::mail::{Question, ShardMail};
 use crate::metrics::NodeFacts;
 use hutong_core::shard::boundary::bucket::BucketEvent;
-use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_core::shard::report::bucket::BucketFacts;
 
 const TIMEOUT: Duration = Duration::from_secs(30);

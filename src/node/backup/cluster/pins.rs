@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::shards::Shard;
-use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_protocol::limits::PIN_MS_MAX;
 
 /// The time after which a backup renews its *pins*, the requests that keep shards from deleting

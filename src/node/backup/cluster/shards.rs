@@ -14,10 +14,10 @@ use crate::bucket::claims::Claim;
 use crate::net::node_connection::{Dialer, NodeConnection};
 use hutong_core::metadata::layout::Layout;
 use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
-use hutong_core::shard::peers::admin_call::AdminCall;
 use hutong_core::shard::peers::backup_point::{BackupPoint, Indexes, Shards, leaderless};
-use hutong_core::shard::peers::backup_wire::{self, GroupPacks, GroupPoint};
 use hutong_core::shard::peers::hello::Hello;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::backup::{self, GroupPacks, GroupPoint};
 use hutong_core::shard::peers::wire::{self, Request};
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 
@@ -142,7 +142,7 @@ impl Shard {
         if answer.is_empty() {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let (identity, bytes) = backup_wire::file_part(&answer).map_err(io::Error::other)?;
+        let (identity, bytes) = backup::file_part(&answer).map_err(io::Error::other)?;
         into.get_mut(..bytes.len()).ok_or(io::ErrorKind::InvalidData)?.copy_from_slice(bytes);
         Ok((identity, bytes.len()))
     }
@@ -160,7 +160,7 @@ impl Source for Shard {
     }
 
     fn list(&self, group: RaftGroupId) -> Result<Listing> {
-        Ok(backup_wire::listing(
+        Ok(backup::listing(
             &self.admin_call(&AdminCall::Files { group, question: FileQuestion::List })?,
         )?)
     }

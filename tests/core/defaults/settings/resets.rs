@@ -1,6 +1,6 @@
 //! Tests of the old request AlterConfigs, which resets the settings that it doesn't name.
 
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_testkit::admin::{On, replace};
 use hutong_testkit::requests::create_topic;

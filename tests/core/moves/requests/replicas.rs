@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 
 use super::*;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::replica_fields::{REASSIGNMENT_TAG, factor_while_reassigned};
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::requests::{describe_partitions, metadata};

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::DeleteTopicsRequest;
 
 use hutong_core::shard::input::DiskSpace;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::trash_fields::{Deletion, Fate};
 use hutong_protocol::model::ids::NodeId;

@@ -6,9 +6,9 @@ use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::kafka::{Reply, What};
 use crate::machine::access::FIRST_LISTENER;
 use crate::world::World;
-use hutong_core::shard::peers::admin_call::{AdminCall, Change};
 use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::peers::wire::Request;
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_protocol::duplex::{Kind, Serial, put};
 use hutong_protocol::security::names::TlsPeer;
 

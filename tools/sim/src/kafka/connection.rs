@@ -11,7 +11,7 @@ use crate::kafka::groups::{OwnedPartitions, Speaker};
 use crate::kafka::shares::{Delivery, ShareAsk};
 use crate::kafka::transactions::{Answer, Question};
 use crate::kafka::wire::{FetchedPart, SentBatch};
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::frame::next_frame;
 

@@ -20,7 +20,7 @@ use hutong_core::queues::QueueId;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 use hutong_core::shard::log::states::Stores;
 use hutong_core::shard::peers::backup_point::{BackupPoint, Indexes, Shards};
-use hutong_core::shard::peers::backup_wire::GroupPoint;
+use hutong_core::shard::peers::wire::backup::GroupPoint;
 use hutong_core::shard::restore::last_node::LastNode;
 use hutong_core::shard::restore::progress::Progress;
 use hutong_protocol::model::ids::{FirstKey, NodeId, PartitionKey, RaftGroupId, SegmentId};

@@ -13,7 +13,7 @@ use crate::world::World;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::{GroupState, NodeState, OVERTAKEN, STILL_NEEDED};
 use hutong_core::metadata::{Catalog, Layout};
-use hutong_core::shard::peers::admin_call::{self, Change};
+use hutong_core::shard::peers::wire::admin_call::{self, Change};
 use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;

@@ -9,7 +9,7 @@ use crate::base::{Plan, Random, SECOND, ShardAddress};
 use crate::kafka::Reply;
 use crate::machine::newest_release;
 use crate::world::World;
-use hutong_core::shard::peers::admin_call::{self, AdminCall};
+use hutong_core::shard::peers::wire::admin_call::{self, AdminCall};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Release};
 
 /// How long a requested rise may still be in progress.

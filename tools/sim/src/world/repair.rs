@@ -11,7 +11,7 @@ use crate::machine::{Host, Running, config};
 use crate::world::World;
 use hutong_core::journal::buffer::Buffer;
 use hutong_core::journal::format::Entry;
-use hutong_core::shard::peers::repair_wire::{JournalPlace, NotHeld};
+use hutong_core::shard::peers::wire::repair::{JournalPlace, NotHeld};
 use hutong_core::shard::repair::at_start::{
     DamageAtStart, OtherNode, Repaired, RunningNode, Target, give_held, held,
 };

@@ -7,8 +7,8 @@ use hutong_core::metadata::Layout;
 use hutong_core::shard::Shard;
 use hutong_core::shard::peers::handshake::own_hello;
 use hutong_core::shard::peers::hello::Hello;
-use hutong_core::shard::peers::repair_wire::{self, JournalPlace, JournalQuestion, NotHeld};
 use hutong_core::shard::peers::wire::Request;
+use hutong_core::shard::peers::wire::repair::{self, JournalPlace, JournalQuestion, NotHeld};
 use hutong_core::shard::repair::at_start::{
     BEHIND_ALL, OtherNode, Repaired, RunningNode, Target, give_held, held, rewrite_headers,
 };
@@ -50,7 +50,7 @@ impl OtherNode for Asked<'_> {
             return Ok(Position(first * this.config.segment_bytes));
         }
         let place = JournalPlace { group, at: BEHIND_ALL, previous_crc: None };
-        let sums = repair_wire::sums(&self.ask(JournalQuestion::Sums(place))).expect("an answer");
+        let sums = repair::sums(&self.ask(JournalQuestion::Sums(place))).expect("an answer");
         Ok(sums.map_err(|why| format!("{why:?}"))?.start)
     }
 
@@ -69,14 +69,14 @@ impl OtherNode for Asked<'_> {
             return Ok(found.map(|(_, bytes)| bytes).ok_or(NotHeld::Nothing));
         }
         let answer = self.ask(JournalQuestion::Held(place));
-        Ok(repair_wire::held(&answer).expect("an answer"))
+        Ok(repair::held(&answer).expect("an answer"))
     }
 }
 
 impl RunningNode for Asked<'_> {
     fn damaged(&mut self, group: RaftGroupId) -> Result<Vec<JournalPlace>, String> {
         let answer = self.cluster.ask_as_who_waits(self.node, &Request::Damaged { group });
-        Ok(repair_wire::damaged(&answer).expect("an answer"))
+        Ok(repair::damaged(&answer).expect("an answer"))
     }
 
     fn give(&mut self, place: JournalPlace, entry: &[u8]) -> Result<(), String> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hutong_core::metadata::layout::growth::Room;
 use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::admin_call::AdminCall;
+use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 use hutong_protocol::limits::{
     CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX, RETENTION_INTERVAL,

@@ -2,7 +2,7 @@
 
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 use super::layouts::{ALL, Partition};

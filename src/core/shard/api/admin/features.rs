@@ -9,12 +9,11 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use crate::metadata::{Catalog, Command};
+use crate::metadata::Command;
 use crate::shard::api::admin::{Admin, Refusal, Response, each_once, named_twice, text};
-use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::cluster::catalog_control::CommandWaiter;
-use crate::shard::peers::Peers;
+use crate::shard::cluster::level::held_up;
 use hutong_protocol::kafka::api::{
     GROUP_VERSION, LEVEL_FEATURE, SHARE_VERSION, TRANSACTION_VERSION,
 };
@@ -160,49 +159,6 @@ fn refuse_all_or_none(results: &mut [UpdatableFeatureResult]) -> bool {
         result.error_message = Some(text(&why));
     }
     true
-}
-
-/// The nodes that keep the cluster from rising to the feature level `to`, each with the reason.
-/// `None` if all nodes support it.
-pub(crate) fn obstacles(
-    config: &ShardConfig,
-    catalog: &Catalog,
-    peers: &Peers,
-    to: FeatureLevel,
-) -> Option<String> {
-    let mut reasons = Vec::new();
-    for node in catalog.layout().nodes.keys() {
-        let program = match *node == config.node {
-            true => Some(&config.release),
-            false => peers.program_of(*node),
-        };
-        match program {
-            None => reasons.push(format!("node {node} can't be reached")),
-            Some(program) if program.level < to => {
-                reasons.push(format!("node {node} runs {program}"));
-            }
-            Some(_) => {}
-        }
-    }
-    (!reasons.is_empty()).then(|| reasons.join(", "))
-}
-
-/// The message that says why the feature level `to` is refused, and what to do. `None` if all nodes
-/// support it.
-pub(crate) fn held_up(
-    config: &ShardConfig,
-    catalog: &Catalog,
-    peers: &Peers,
-    to: FeatureLevel,
-) -> Option<String> {
-    let obstacles = obstacles(config, catalog, peers, to)?;
-    Some(format!(
-        "The cluster stays at level {}: {obstacles}. Level {to} needs release {} or a later one on \
-         every node. Start the nodes that are missing, or remove those that are gone for good \
-         with 'hutong cluster remove', and try again.",
-        catalog.level(),
-        to.release()
-    ))
 }
 
 /// Converts the response to the form of this version. Newer versions have one error for all

@@ -4,9 +4,7 @@
 use super::Moving;
 use crate::metadata::{Move, PartitionPlacement};
 use crate::moves::CopiedRange;
-use crate::partition::Partition;
 use crate::shard::api::fetch::{FetchContext, Found, Read, ReadFor};
-use crate::shard::log::Log;
 use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{OFFSET_END, filler};
@@ -87,22 +85,6 @@ impl Moving<'_> {
         reading.is_under_way = found.is_none();
         found
     }
-}
-
-/// Estimates a partition's size in bytes, and how many of these bytes a copy lacks that ends at the
-/// offset `copied`.
-pub(crate) fn sizes(log: &Log, partition: &Partition, copied: Option<Offset>) -> (u64, u64) {
-    let kept = log.kept(partition);
-    let (start, end) = (partition.log_start(), partition.high_watermark());
-    let local_start = log.settled.local_start(partition).min(end);
-    let share = |bytes: u64, of: i64, among: i64| {
-        (u128::from(bytes) * of.max(0) as u128 / among.max(1) as u128) as u64
-    };
-    // Records that are both on the disk and in the bucket count once.
-    let packed = log.settled.packed.end(partition.key).max(local_start);
-    let bytes = kept.bytes + share(kept.packed_bytes, local_start.0 - start.0, packed.0 - start.0);
-    let next = copied.map_or(start, |copied| copied.max(start));
-    (bytes, share(bytes, end.0 - next.0, end.0 - start.0))
 }
 
 /// Whether a copied range has only intact batches, which every replica of the target can replay.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Moving;
 use super::coordinators::Questions;
-use super::copied_ranges::{self, Reading};
+use super::copied_ranges::Reading;
 use crate::journal::format::checksum;
 use crate::metadata::{Handover, Move, MoveChange, PartitionPlacement};
 use crate::moves::{Body, Envelope, Fence, Header, Holding, Offer, SourceEnds, StateSnapshotPart};
@@ -16,6 +16,7 @@ use crate::partition::Partition;
 use crate::shard::api::fetch::Found;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::Log;
+use crate::shard::log::moves::sizes;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::MOVE_PART_BYTES;
 use hutong_protocol::model::ids::PartitionKey;
@@ -521,7 +522,7 @@ impl Moving<'_> {
         let is_copied_range = matches!(offer, Offer::CopiedRange(_));
         // Until the first answer, the source doesn't know how much the copy lacks.
         if is_copied_range {
-            (_, header.bytes_left) = copied_ranges::sizes(log, partition, Some(departure.end));
+            (_, header.bytes_left) = sizes(log, partition, Some(departure.end));
         }
         let has_level = self.catalog.level() >= FeatureLevel::SOURCE_ENDS;
         let found = self.catalog.stored_partition(partition.key);

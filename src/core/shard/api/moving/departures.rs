@@ -9,6 +9,7 @@ use crate::metadata::{Catalog, Move};
 use crate::moves::{Fence, Record};
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::Log;
+use crate::shard::log::moves::sizes;
 use hutong_protocol::kafka::move_fields::Progress;
 use hutong_protocol::limits::SLICE_ITEMS;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -25,8 +26,7 @@ impl Moves {
     pub(crate) fn progress(&self, moving: &Move, log: &Log) -> Option<Progress> {
         let partition = log.partitions.by_key(moving.from)?;
         let departure = self.departures.get(&moving.copy);
-        let (bytes, bytes_left) =
-            super::copied_ranges::sizes(log, partition, departure.map(|departure| departure.end));
+        let (bytes, bytes_left) = sizes(log, partition, departure.map(|departure| departure.end));
         let obstacle = departure.map_or(Some(Obstacle::Turn), |departure| departure.obstacle);
         Some(Progress { bytes, bytes_left, obstacle })
     }

@@ -51,8 +51,6 @@ mod departures;
 mod intake;
 mod room;
 
-pub(crate) use copied_ranges::sizes;
-
 /// How often the moves of this shard are compared with the catalog, while there are any.
 const REVIEW_MS: u32 = 100;
 

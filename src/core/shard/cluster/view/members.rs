@@ -2,7 +2,7 @@
 //!
 //! The layout only says which nodes should hold a group, and copying a replica may take hours. So
 //! code that depends on where the records are uses these members. A shard asks the leader of each
-//! of its groups until the members match the layout (`turn/layout`), and tells the other shards.
+//! of its groups until the members match the layout (`cluster/layout`), and tells the other shards.
 //! Once they match, no more messages are sent.
 //!
 //! A node that starts while a group has no leader asks the other nodes what they remember of the

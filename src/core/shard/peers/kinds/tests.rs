@@ -6,13 +6,15 @@ use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::endpoints::Endpoints;
 use crate::shard::boundary::gossip::{CatalogMark, GroupReport, InSync};
 use crate::shard::boundary::input::DiskSpace;
-use crate::shard::peers::gossip_wire::Gossip;
 use crate::shard::peers::hello::tests::encoded;
 use crate::shard::peers::kinds::RequestKind;
 use crate::shard::peers::refusal::Refusal;
-use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
-use crate::shard::peers::settled_wire::{CleanedAsked, SettledQuestion};
-use crate::shard::peers::snapshot_wire::{InstallProgress, Offer, PartHead, PartOf, ReplicaStatus};
+use crate::shard::peers::wire::gossip::Gossip;
+use crate::shard::peers::wire::repair::{JournalPlace, JournalQuestion};
+use crate::shard::peers::wire::settled::{CleanedAsked, SettledQuestion};
+use crate::shard::peers::wire::snapshot::{
+    InstallProgress, Offer, PartHead, PartOf, ReplicaStatus,
+};
 use crate::shard::peers::wire::{Reach, Request, Route};
 use hutong_protocol::model::ids::{FirstKey, NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};

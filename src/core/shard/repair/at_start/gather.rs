@@ -7,7 +7,7 @@
 use super::{Believed, DamageAtStart, OtherNode, believed};
 use crate::journal::format::Entry;
 use crate::journal::source::SegmentSource;
-use crate::shard::peers::repair_wire::NotHeld;
+use crate::shard::peers::wire::repair::NotHeld;
 use hutong_protocol::model::position::Position;
 
 /// A sequence of consecutive entries, each with its position.

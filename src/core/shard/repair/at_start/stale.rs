@@ -10,7 +10,7 @@ use super::gather::Row;
 use super::{Believed, DamageAtStart, OtherNode, Repaired, Write, believed, held};
 use crate::journal::format::Entry;
 use crate::journal::source::SegmentSource;
-use crate::shard::peers::repair_wire::NotHeld;
+use crate::shard::peers::wire::repair::NotHeld;
 
 impl DamageAtStart {
     /// Writes another node's entries over the last ones that recovery has accepted, if these are
@@ -77,7 +77,7 @@ mod tests {
     use crate::journal::recovery::{Chain, JournalFiles, Later, RecoverError, Truncation, recover};
     use crate::journal::tests::rig::{Disk, GROUP, NODE, Rig, START};
     use crate::replica::vote::VoteFile;
-    use crate::shard::peers::repair_wire::JournalPlace;
+    use crate::shard::peers::wire::repair::JournalPlace;
     use crate::shard::repair::at_start::Target;
     use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
     use hutong_protocol::model::position::{Position, Term};

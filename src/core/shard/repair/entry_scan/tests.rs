@@ -4,7 +4,7 @@ use super::*;
 use crate::journal::Appended;
 use crate::journal::recovery::Later;
 use crate::journal::tests::rig::{GROUP, NODE, Rig};
-use crate::shard::peers::repair_wire::NotHeld;
+use crate::shard::peers::wire::repair::NotHeld;
 use crate::shard::repair::at_start::{Believed, DamageAtStart, OtherNode, Repaired, Target, held};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId, WriteFor};
 use hutong_protocol::model::position::{LogIndex, Term};

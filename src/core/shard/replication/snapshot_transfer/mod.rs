@@ -17,8 +17,8 @@
 //! checkpoint is replaced by an in-progress file before anything is removed. The new checkpoint
 //! replaces that file once the whole journal is on disk. A group that opens with an in-progress
 //! file waits for a snapshot, and installs it from the beginning. The vote file and the dense files
-//! stay as they are. The member fetches the settled records that it lacks (`settle/repair`) before
-//! it writes the checkpoint.
+//! stay as they are. The member fetches the settled records that it lacks (`storage/settle/repair`)
+//! before it writes the checkpoint.
 //!
 //! `turn/snapshots` has the shard's work for both sides. `relief` begins a transfer to a member
 //! that is stuck on a full disk. `verify` keeps a member from discarding an entry's last intact

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::peers::snapshot_wire::ReplicaStatus;
+use crate::shard::peers::wire::snapshot::ReplicaStatus;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::snapshot_transfer::helps;

@@ -3,8 +3,8 @@
 use crate::journal::buffer::Buffer;
 use crate::shard::boundary::output::{LogLevel, ResponseSlice};
 use crate::shard::log::entry::ControlItem;
-use crate::shard::peers::snapshot_wire::{InstallProgress, PartHead, PartOf, ReplicaStatus};
 use crate::shard::peers::wire::Reach;
+use crate::shard::peers::wire::snapshot::{InstallProgress, PartHead, PartOf, ReplicaStatus};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::checksum_chain::Judge;

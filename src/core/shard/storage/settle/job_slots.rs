@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::dense::jobs::Task;
 use crate::dense::{Job, JobSlot};
 use crate::shard::boundary::output::Output;
-use crate::shard::peers::settled_wire::Wanted;
+use crate::shard::peers::wire::settled::Wanted;
 use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::lending::lend_cache;
 use crate::shard::storage::settle::pauses::PAUSE;

@@ -18,7 +18,7 @@ use crate::shard::boundary::output::LogLevel;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::in_progress::{add_term, discarded, in_progress_file, term_of};
-use crate::shard::peers::snapshot_wire::{InstallProgress, Offer, ReplicaStatus};
+use crate::shard::peers::wire::snapshot::{InstallProgress, Offer, ReplicaStatus};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::snapshot_transfer::helps;
 use hutong_protocol::limits::SNAPSHOT_CHECKPOINT_BYTES_MAX;

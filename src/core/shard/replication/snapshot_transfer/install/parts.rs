@@ -7,7 +7,7 @@ use crate::journal::buffer::Buffer;
 use crate::journal::format::EntryHead;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::checkpoint;
-use crate::shard::peers::snapshot_wire::{Offer, PartHead, PartOf};
+use crate::shard::peers::wire::snapshot::{Offer, PartHead, PartOf};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::feed::following;
 use hutong_protocol::limits::PEER_QUEUE_BYTES_MAX;

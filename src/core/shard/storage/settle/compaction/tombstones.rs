@@ -14,7 +14,7 @@ use std::time::Duration;
 use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::settled_wire::{CleanedAsked, SettledAnswer, SettledQuestion};
+use crate::shard::peers::wire::settled::{CleanedAsked, SettledAnswer, SettledQuestion};
 use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::pauses::PAUSE;
 use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;

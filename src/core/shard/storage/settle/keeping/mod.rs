@@ -22,7 +22,7 @@ use crate::partition::Partition;
 use crate::partition::index::IndexEntry;
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::peers::repair_wire::JournalPlace;
+use crate::shard::peers::wire::repair::JournalPlace;
 use crate::shard::repair::FoundBy;
 use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::{JobSlots, Proposal};

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::dense::Block;
 use crate::dense::jobs::copy::BatchRange;
 use crate::dense::manifest::Flaw;
-use crate::shard::peers::settled_wire::Wanted;
+use crate::shard::peers::wire::settled::Wanted;
 use crate::shard::storage::settle::context::Context;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};

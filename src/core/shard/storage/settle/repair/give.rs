@@ -10,7 +10,7 @@ use crate::dense::jobs::copy::{BatchRange, Give, Given};
 use crate::dense::manifest::Flaw;
 use crate::dense::{Block, Cleaned};
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::settled_wire::{SettledAnswer, Wanted};
+use crate::shard::peers::wire::settled::{SettledAnswer, Wanted};
 use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::Proposal;
 use crate::shard::storage::settle::repair::damage::on_rotten;

@@ -16,7 +16,7 @@ use std::ops::Range;
 use crate::dense::jobs::copy::BatchRange;
 use crate::metadata::{Applied, Catalog, Command};
 use crate::shard::log::entry::ControlItem;
-use crate::shard::peers::settled_wire::Wanted;
+use crate::shard::peers::wire::settled::Wanted;
 use crate::shard::storage::settle::context::Context;
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Offset;

@@ -15,7 +15,7 @@ use crate::dense::jobs::copy::{BatchRange, Store};
 use crate::dense::jobs::{NewFile, Task};
 use crate::dense::{Block, Cleaned, JobSlot};
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::peers::settled_wire::{SettledAnswer, Wanted};
+use crate::shard::peers::wire::settled::{SettledAnswer, Wanted};
 use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::storage::settle::journal_claims::{first_needed, release};

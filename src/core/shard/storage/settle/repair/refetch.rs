@@ -7,7 +7,7 @@
 
 use crate::dense::Block;
 use crate::dense::jobs::copy::BatchRange;
-use crate::shard::peers::settled_wire::Wanted;
+use crate::shard::peers::wire::settled::Wanted;
 use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::pauses::Backoff;
 use hutong_protocol::model::ids::DenseId;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::dense::jobs::copy::BatchRange;
 use crate::dense::manifest::Flaw;
-use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion, Wanted};
+use crate::shard::peers::wire::settled::{SettledAnswer, SettledQuestion, Wanted};
 use crate::shard::storage::settle::context::Context;
 use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
 use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey};

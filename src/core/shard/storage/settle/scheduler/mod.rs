@@ -22,7 +22,7 @@ use crate::dense::{JobSlot, Report};
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
+use crate::shard::peers::wire::settled::{SettledAnswer, SettledQuestion};
 use crate::shard::storage::settle::compaction::{Compactor, DueRound, Findings, tombstones};
 use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::erasing::{Eraser, outdated_files};

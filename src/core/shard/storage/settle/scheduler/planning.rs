@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use crate::dense::JobSlot;
 use crate::shard::log::settled::Waits;
-use crate::shard::peers::settled_wire::CleanedAsked;
+use crate::shard::peers::wire::settled::CleanedAsked;
 use crate::shard::storage::settle::compaction::{DueRound, sort_by_priority, tombstones};
 use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::erasing::outdated_files;

@@ -1,7 +1,7 @@
 //! Removes blocks from this disk once their records are in the bucket. That happens when they pass
 //! `local.retention.*`, or earlier if the disk is *short* of space, which means 80 % full. In both
 //! cases their packs must first pass the `checks`. The blocks of a moving partition's copy are
-//! removed first (`moving/room`).
+//! removed first (`api/moving/room`).
 
 use std::ops::Range;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::dense::JobSlot;
 use crate::packs::{PackList, Record};
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::peers::settled_wire::Wanted;
+use crate::shard::peers::wire::settled::Wanted;
 use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::Proposal;
 use crate::shard::storage::settle::pauses::PAUSE;

@@ -5,7 +5,7 @@ use crate::metadata::layout::loads::PartitionLoad;
 use crate::shard::boundary::endpoints::Endpoints;
 use crate::shard::boundary::gossip::{CatalogMark, GroupReport, InSync};
 use crate::shard::boundary::input::DiskSpace;
-use crate::shard::peers::fields::{
+use crate::shard::peers::wire::fields::{
     NotUnderstood, PeerFields, PeerReads, endpoints, nodes, put_endpoints, put_nodes, put_text,
 };
 use hutong_protocol::limits::{GROUPS_MAX, RACK_BYTES_MAX, SHARDS_MAX};
@@ -43,7 +43,7 @@ pub struct Gossip {
 }
 
 impl Gossip {
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.node.0.to_le_bytes());
         out.extend(self.age_ms.to_le_bytes());
         out.push(self.catalog.is_some().into());
@@ -79,7 +79,7 @@ impl Gossip {
         out.extend([total, free].map(u64::to_le_bytes).as_flattened());
     }
 
-    pub(super) fn decode(reader: &mut PeerFields<'_>) -> Result<Gossip, NotUnderstood> {
+    pub(crate) fn decode(reader: &mut PeerFields<'_>) -> Result<Gossip, NotUnderstood> {
         let gossip = Gossip {
             node: NodeId(reader.u32()?),
             age_ms: reader.u32()?,
@@ -126,11 +126,11 @@ fn load(reader: &mut PeerFields<'_>) -> Result<PartitionLoad, NotUnderstood> {
     Ok(PartitionLoad { key, share_ppm: reader.u32()?, bytes: reader.u64()? })
 }
 
-pub(super) fn put_mark(mark: CatalogMark, out: &mut Vec<u8>) {
+pub(crate) fn put_mark(mark: CatalogMark, out: &mut Vec<u8>) {
     out.extend(mark.version.to_le_bytes());
     out.extend(mark.access_version.to_le_bytes());
 }
 
-pub(super) fn mark(reader: &mut PeerFields<'_>) -> Result<CatalogMark, NotUnderstood> {
+pub(crate) fn mark(reader: &mut PeerFields<'_>) -> Result<CatalogMark, NotUnderstood> {
     Ok(CatalogMark { version: reader.u64()?, access_version: reader.u64()? })
 }

@@ -1,6 +1,6 @@
 //! The statistics of a shard that the web UI of any node shows, and their encoding.
 
-use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
+use crate::shard::peers::wire::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
 use hutong_protocol::model::time::Wallclock;
 
 /// The stages of a produce request whose durations the web UI shows. "total" spans the other three.

@@ -3,8 +3,8 @@
 
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
-use crate::shard::peers::admin_call::{Formation, Joining};
-use crate::shard::peers::fields::{self, NotUnderstood, PeerFields, PeerReads, put_text};
+use crate::shard::peers::wire::admin_call::{Formation, Joining};
+use crate::shard::peers::wire::fields::{self, NotUnderstood, PeerFields, PeerReads, put_text};
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::release::FeatureLevel;

@@ -1,7 +1,7 @@
 //! Messages for sending a snapshot to a member that lacks entries which its leader has trimmed.
 //! `docs/dev/peer-protocol.md` shows their bytes, and `replication/snapshot_transfer` uses them.
 
-use crate::shard::peers::fields::NotUnderstood;
+use crate::shard::peers::wire::fields::NotUnderstood;
 use hutong_protocol::model::fields::Fields;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 

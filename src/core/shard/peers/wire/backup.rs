@@ -3,7 +3,7 @@
 
 use crate::packs::Span;
 use crate::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
-use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads};
+use crate::shard::peers::wire::fields::{NotUnderstood, PeerFields, PeerReads};
 use hutong_protocol::limits::FILE_PART_BYTES_MAX;
 use hutong_protocol::model::codec::{
     DecodeError, Reader, put_list, put_option, read_all, read_list,
@@ -48,7 +48,7 @@ impl GroupFile {
 }
 
 impl FileQuestion {
-    pub(super) fn encode(self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(self, out: &mut Vec<u8>) {
         out.push(u8::from(self != FileQuestion::List));
         if let FileQuestion::Read { file, at, bytes } = self {
             file.encode(out);
@@ -57,7 +57,7 @@ impl FileQuestion {
         }
     }
 
-    pub(super) fn decode(reader: &mut PeerFields<'_>) -> Result<FileQuestion, NotUnderstood> {
+    pub(crate) fn decode(reader: &mut PeerFields<'_>) -> Result<FileQuestion, NotUnderstood> {
         if reader.u8()? == 0 {
             return Ok(FileQuestion::List);
         }

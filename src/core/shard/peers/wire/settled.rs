@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::dense::jobs::copy::BatchRange;
 use crate::journal::format::checksum;
-use crate::shard::peers::fields::{NotUnderstood, PeerFields};
 use crate::shard::peers::kinds::RequestKind;
+use crate::shard::peers::wire::fields::{NotUnderstood, PeerFields};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
 use hutong_protocol::model::ids::PartitionKey;
@@ -52,14 +52,14 @@ pub enum SettledAnswer {
 }
 
 impl SettledQuestion {
-    pub(super) fn kind(&self) -> RequestKind {
+    pub(crate) fn kind(&self) -> RequestKind {
         match self {
             SettledQuestion::Records(_) => RequestKind::Records,
             SettledQuestion::Cleaned(_) => RequestKind::Cleaned,
         }
     }
 
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             SettledQuestion::Records(wanted) => {
                 wanted
@@ -72,7 +72,7 @@ impl SettledQuestion {
         }
     }
 
-    pub(super) fn decode(kind: RequestKind, reader: PeerFields<'_>) -> Result<Self, NotUnderstood> {
+    pub(crate) fn decode(kind: RequestKind, reader: PeerFields<'_>) -> Result<Self, NotUnderstood> {
         Ok(match kind {
             RequestKind::Records => {
                 SettledQuestion::Records(items(reader, |key, reader| Ok((key, offsets(reader)?)))?)

@@ -15,10 +15,10 @@ use crate::metadata::layout::loads::Loads;
 use crate::metadata::{CatalogError, Layout};
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::files::FileQuestion;
-use crate::shard::peers::fields::{
+use crate::shard::peers::wire::fields::{
     NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text,
 };
-use crate::shard::peers::loads_wire::{self, put_loads};
+use crate::shard::peers::wire::loads::{self, put_loads};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 
@@ -92,19 +92,19 @@ pub enum AdminCall {
     Stats,
     /// Asks about the files of a group.
     Files { group: RaftGroupId, question: FileQuestion },
-    /// Asks for the shard's [`GroupPoint`](super::backup_wire::GroupPoint)s. For the next `hold_ms`
+    /// Asks for the shard's [`GroupPoint`](super::backup::GroupPoint)s. For the next `hold_ms`
     /// milliseconds, the shard lets no client end a transaction.
     BackupPoint { hold_ms: u32 },
     /// Asks for the Raft state of only the group that has the topic `_schemas`.
     SchemasPoint,
-    /// Asks for the [`GroupPacks`](super::backup_wire::GroupPacks) of the groups that the shard
+    /// Asks for the [`GroupPacks`](super::backup::GroupPacks) of the groups that the shard
     /// leads.
     Packs,
     /// For the next `ms` milliseconds, the shard keeps its journals and files for this backup.
     Pin { backup: u64, ms: u32 },
     /// Tells a group's leader that an object is missing in the bucket.
     Lost { group: RaftGroupId, number: u32 },
-    /// Asks shard 0 for [`LoadsTold`](super::loads_wire::LoadsTold).
+    /// Asks shard 0 for [`LoadsTold`](super::loads::LoadsTold).
     Loads,
     /// Asks shard 0 for the [`names`] of the topics that keep a dead node from being removed.
     LostTopics { node: NodeId },
@@ -337,7 +337,7 @@ impl AdminCall {
             LOADS => AdminCall::Loads,
             BALANCE_LOADS => AdminCall::Change(Change::BalanceLoads {
                 epoch: reader.u64()?,
-                loads: loads_wire::loads(&mut reader, version)?,
+                loads: loads::loads(&mut reader, version)?,
             }),
             FILES => AdminCall::Files {
                 group: reader.group()?,

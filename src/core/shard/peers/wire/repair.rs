@@ -4,8 +4,8 @@
 //! checksum if it is known. The wanted entry lies at that position. If it didn't fit into that
 //! segment, it lies at the start of the next.
 
-use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads};
 use crate::shard::peers::kinds::RequestKind;
+use crate::shard::peers::wire::fields::{NotUnderstood, PeerFields, PeerReads};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{Position, Term};
 
@@ -81,7 +81,7 @@ impl JournalPlace {
 }
 
 /// Reads a location, which must be the message's last field.
-pub(super) fn last_place(fields: &mut PeerFields<'_>) -> Result<JournalPlace, NotUnderstood> {
+pub(crate) fn last_place(fields: &mut PeerFields<'_>) -> Result<JournalPlace, NotUnderstood> {
     let place = JournalPlace::decode(fields)?;
     fields.end()?;
     Ok(place)
@@ -99,7 +99,7 @@ impl JournalQuestion {
     }
 
     /// Appends the bytes that follow the kind.
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             JournalQuestion::Entry(place)
             | JournalQuestion::Held(place)
@@ -111,7 +111,7 @@ impl JournalQuestion {
         }
     }
 
-    pub(super) fn decode_led(mut reader: PeerFields<'_>) -> Result<JournalQuestion, NotUnderstood> {
+    pub(crate) fn decode_led(mut reader: PeerFields<'_>) -> Result<JournalQuestion, NotUnderstood> {
         let question = JournalQuestion::Led(JournalPlace::decode(&mut reader)?, reader.term()?);
         reader.end()?;
         Ok(question)

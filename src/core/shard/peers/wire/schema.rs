@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::shard::boundary::schemas::{LogAnswer, LogPart, LogRequest, RegistryTopic, Writer};
-use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
+use crate::shard::peers::wire::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
 
 const FIND: u8 = 0;
 const READ: u8 = 1;
@@ -84,7 +84,7 @@ impl LogAnswer {
         }
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<LogAnswer, NotUnderstood> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<LogAnswer, NotUnderstood> {
         let mut reader = PeerFields::new(bytes);
         Ok(match reader.u8()? {
             MISSING => LogAnswer::Found(None),

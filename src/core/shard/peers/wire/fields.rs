@@ -20,12 +20,12 @@ const TEXT_BYTES_MAX: usize = 1024;
 #[error("bytes that are no message of the peer protocol, up to version {PROTOCOL_VERSION}")]
 pub struct NotUnderstood;
 
-pub(super) fn put_nodes(nodes: &[NodeId], out: &mut Vec<u8>) {
+pub(crate) fn put_nodes(nodes: &[NodeId], out: &mut Vec<u8>) {
     out.extend((nodes.len() as u16).to_le_bytes());
     nodes.iter().for_each(|node| out.extend(node.0.to_le_bytes()));
 }
 
-pub(super) fn nodes(reader: &mut PeerFields<'_>) -> Result<Vec<NodeId>, NotUnderstood> {
+pub(crate) fn nodes(reader: &mut PeerFields<'_>) -> Result<Vec<NodeId>, NotUnderstood> {
     let count = usize::from(reader.u16()?);
     if count > NODES_MAX {
         return Err(NotUnderstood);
@@ -33,7 +33,7 @@ pub(super) fn nodes(reader: &mut PeerFields<'_>) -> Result<Vec<NodeId>, NotUnder
     (0..count).map(|_| Ok(NodeId(reader.u32()?))).collect()
 }
 
-pub(super) fn put_endpoints(endpoints: &Endpoints, out: &mut Vec<u8>) {
+pub(crate) fn put_endpoints(endpoints: &Endpoints, out: &mut Vec<u8>) {
     out.push(endpoints.all().len() as u8);
     for Endpoint { listener, host, port } in endpoints.all() {
         put_text(listener, out);
@@ -42,7 +42,7 @@ pub(super) fn put_endpoints(endpoints: &Endpoints, out: &mut Vec<u8>) {
     }
 }
 
-pub(super) fn endpoints(reader: &mut PeerFields<'_>) -> Result<Endpoints, NotUnderstood> {
+pub(crate) fn endpoints(reader: &mut PeerFields<'_>) -> Result<Endpoints, NotUnderstood> {
     let all = (0..reader.u8()?).map(|_| {
         let (listener, host) = (reader.text()?, reader.text()?);
         Ok(Endpoint { listener, host, port: reader.u16()? })
@@ -50,7 +50,7 @@ pub(super) fn endpoints(reader: &mut PeerFields<'_>) -> Result<Endpoints, NotUnd
     Endpoints::new(all.collect::<Result<_, NotUnderstood>>()?).ok_or(NotUnderstood)
 }
 
-pub(super) fn put_text(text: &str, out: &mut Vec<u8>) {
+pub(crate) fn put_text(text: &str, out: &mut Vec<u8>) {
     let mut end = text.len().min(TEXT_BYTES_MAX);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -59,7 +59,7 @@ pub(super) fn put_text(text: &str, out: &mut Vec<u8>) {
     out.extend(&text.as_bytes()[..end]);
 }
 
-pub(super) type PeerFields<'a> = Fields<'a, NotUnderstood>;
+pub(crate) type PeerFields<'a> = Fields<'a, NotUnderstood>;
 
 impl From<BadEnd> for NotUnderstood {
     fn from(_: BadEnd) -> NotUnderstood {
@@ -68,7 +68,7 @@ impl From<BadEnd> for NotUnderstood {
 }
 
 /// Reads the fields that many messages between nodes have.
-pub(super) trait PeerReads {
+pub(crate) trait PeerReads {
     fn group(&mut self) -> Result<RaftGroupId, NotUnderstood>;
     fn term(&mut self) -> Result<Term, NotUnderstood>;
     fn text(&mut self) -> Result<String, NotUnderstood>;

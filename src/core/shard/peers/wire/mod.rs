@@ -3,26 +3,49 @@
 //!
 //! A request begins with a byte for its kind, and `kinds` lists them all. The format of an answer
 //! depends on the request. Numbers are little-endian.
+//!
+//! - `fields`: the fields that many messages have
+//! - `snapshot`, `repair`, `settled`: the messages about snapshots, about journal entries and about
+//!   settled records
+//! - `schema`: the requests about the schema registry's topic
+//! - `gossip`: a node's gossip about itself
+//! - `admin_call`, `admin_answers`: admin calls, which come from tools and from nodes that want to
+//!   join, and their answers
+//! - `loads`: the loads of the groups, for tools
+//! - `backup`: a backup's requests for files and commit indexes
+//! - `stats`: a shard's statistics of traffic and latencies for the web UI
 
 use crate::metadata::Layout;
 use crate::replica::Members;
 use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::gossip::{CatalogMark, MembersTold};
-use crate::shard::peers::admin_call::{self, AdminCall};
-use crate::shard::peers::fields::{PeerFields, PeerReads, nodes, put_nodes, put_text};
-use crate::shard::peers::gossip_wire::{self, Gossip};
 use crate::shard::peers::hello::{Hello, Refusal};
 use crate::shard::peers::kinds::RequestKind;
-use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion, last_place};
-use crate::shard::peers::settled_wire::SettledQuestion;
-use crate::shard::peers::snapshot_wire::{Offer, PartHead, ReplicaStatus};
+use crate::shard::peers::wire::admin_call::AdminCall;
+use crate::shard::peers::wire::fields::{PeerFields, PeerReads, nodes, put_nodes, put_text};
+use crate::shard::peers::wire::gossip::Gossip;
+use crate::shard::peers::wire::repair::{JournalPlace, JournalQuestion, last_place};
+use crate::shard::peers::wire::settled::SettledQuestion;
+use crate::shard::peers::wire::snapshot::{Offer, PartHead, ReplicaStatus};
 use hutong_protocol::model::ids::{FirstKey, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 
-pub use crate::shard::peers::fields::{NotUnderstood, PROTOCOL_VERSION};
-pub use crate::shard::peers::snapshot_wire::Reach;
+pub use crate::shard::peers::wire::fields::{NotUnderstood, PROTOCOL_VERSION};
+mod admin_answers;
+pub mod admin_call;
+pub mod backup;
+pub(super) mod fields;
+pub mod gossip;
+pub mod loads;
+pub mod repair;
+mod schema;
+pub mod settled;
+pub mod snapshot;
+pub mod stats;
+
+pub use crate::shard::peers::wire::snapshot::Reach;
 
 /// The start of the first request on a connection. No valid Kafka request begins like this: it
 /// would be Produce version 0, which is refused, with a client id that is longer than any hello.
@@ -144,7 +167,7 @@ pub enum Request<'a> {
         group: RaftGroupId,
         message: &'a [u8],
     },
-    /// A request of the schema registry for the leader of a group, in the format of `schema_wire`.
+    /// A request of the schema registry for the leader of a group, in the format of `wire/schema`.
     Schemas {
         group: RaftGroupId,
         request: &'a [u8],
@@ -289,7 +312,7 @@ impl Request<'_> {
                 out.extend(left_ms.to_le_bytes());
             }
             Request::Gossip(gossip) => gossip.encode(out),
-            Request::Catalog(mark) => gossip_wire::put_mark(*mark, out),
+            Request::Catalog(mark) => gossip::put_mark(*mark, out),
             Request::Refuse(refusal) => refusal.encode(out),
             Request::Offer { group, offer } => {
                 out.extend(group.0.to_le_bytes());
@@ -372,7 +395,7 @@ impl Request<'_> {
             }),
             RequestKind::Clock => Request::Clock(Wallclock(reader.u64()? as i64)),
             RequestKind::Gossip => Request::Gossip(Box::new(Gossip::decode(&mut reader)?)),
-            RequestKind::Catalog => Request::Catalog(gossip_wire::mark(&mut reader)?),
+            RequestKind::Catalog => Request::Catalog(gossip::mark(&mut reader)?),
             RequestKind::Relay => {
                 Request::Relay { route: Route::decode(&mut reader)?, request: reader.rest }
             }

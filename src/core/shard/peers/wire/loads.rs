@@ -4,8 +4,8 @@
 use crate::metadata::layout::growth::Supply;
 use crate::metadata::layout::loads::{GroupLoad, Loads};
 use crate::metadata::layout::room::DiskUse;
-use crate::shard::peers::admin_call::REMOVALS_FROM;
-use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
+use crate::shard::peers::wire::admin_call::REMOVALS_FROM;
+use crate::shard::peers::wire::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::NodeId;
 
@@ -46,7 +46,7 @@ impl LoadsTold {
     }
 }
 
-pub(super) fn put_loads(loads: &Loads, version: u16, out: &mut Vec<u8>) {
+pub(crate) fn put_loads(loads: &Loads, version: u16, out: &mut Vec<u8>) {
     out.extend((loads.groups.len() as u16).to_le_bytes());
     for load in &loads.groups {
         out.extend(load.partitions.to_le_bytes());
@@ -64,7 +64,7 @@ pub(super) fn put_loads(loads: &Loads, version: u16, out: &mut Vec<u8>) {
     }
 }
 
-pub(super) fn loads(reader: &mut PeerFields<'_>, version: u16) -> Result<Loads, NotUnderstood> {
+pub(crate) fn loads(reader: &mut PeerFields<'_>, version: u16) -> Result<Loads, NotUnderstood> {
     let count = reader.u16()?;
     if u32::from(count) > GROUPS_MAX {
         return Err(NotUnderstood);
