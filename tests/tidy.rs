@@ -6,6 +6,8 @@
 
 #[path = "tidy/circles.rs"]
 mod circles;
+#[path = "tidy/owners.rs"]
+mod owners;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -100,30 +102,57 @@ const SHARD_IMPORTS: &[(&str, &[&str])] = &[
     ("log", &["boundary", "counters"]),
     ("replication", &["boundary", "log", "peers"]),
     ("repair", &["boundary", "peers", "replication"]),
-    ("settle", &["boundary", "log", "peers", "repair", "replication"]),
     ("start", &["boundary", "log", "peers", "repair", "replication"]),
-    ("cluster", &["boundary", "log", "peers", "replication"]),
-    ("clients", &["boundary", "cluster", "counters", "log", "peers", "repair", "replication"]),
-    ("moving", &["boundary", "clients", "cluster", "log", "peers", "repair", "replication"]),
+    ("restore", &["boundary", "log", "peers", "repair", "replication", "start"]),
+    ("cluster", &["boundary", "log", "peers", "replication", "start"]),
+    ("storage", &["boundary", "cluster", "log", "peers", "repair", "replication"]),
+    ("control", &["boundary", "cluster", "log", "peers", "replication"]),
+    ("clients", &["boundary", "cluster", "counters", "peers"]),
     (
-        "turn",
+        "api",
         &[
             "boundary",
             "clients",
             "cluster",
             "counters",
             "log",
-            "moving",
             "peers",
             "repair",
             "replication",
-            "settle",
+            "storage",
+        ],
+    ),
+    (
+        "turn",
+        &[
+            "api",
+            "boundary",
+            "clients",
+            "cluster",
+            "control",
+            "counters",
+            "log",
+            "peers",
+            "repair",
+            "replication",
             "start",
+            "storage",
         ],
     ),
     (
         "report",
-        &["boundary", "clients", "counters", "log", "peers", "repair", "replication", "turn"],
+        &[
+            "api",
+            "boundary",
+            "clients",
+            "control",
+            "counters",
+            "log",
+            "peers",
+            "repair",
+            "replication",
+            "turn",
+        ],
     ),
 ];
 
@@ -255,7 +284,7 @@ fn folders_of_the_shard_are_layers() {
         }
     }
     for file in sources().iter().filter(|file| file.module == "shard") {
-        let own = file.path["src/core/shard/".len()..].split(['/', '.']).next().unwrap_or_default();
+        let own = folder_in_shard(file);
         let own = if own == "mod" { "turn" } else { own };
         let Some((_, allowed)) = SHARD_IMPORTS.iter().find(|(folder, _)| *folder == own) else {
             broken.push(format!("{}: {own} is not in SHARD_IMPORTS", file.path));
@@ -586,6 +615,11 @@ fn source(path: String) -> Source {
     let depth = parts.len() - usize::from(parts.last() == Some(&"mod"));
     let module = parts[0].to_string();
     Source { text: read(&path), module, depth, path }
+}
+
+/// The folder or file directly in `src/core/shard` that a file of the shard belongs to.
+fn folder_in_shard(file: &Source) -> &str {
+    file.path["src/core/shard/".len()..].split(['/', '.']).next().unwrap_or_default()
 }
 
 fn markdown() -> Vec<String> {

@@ -40,7 +40,7 @@ pub fn of_crate(lib: &str) -> BTreeSet<Vec<String>> {
 }
 
 /// The items that the file of the module `own` names in its `use` statements.
-fn imported(own: &Names, path: &str) -> Vec<Names> {
+pub fn imported(own: &Names, path: &str) -> Vec<Names> {
     let text = read(path).replace("\npub use ", "\nuse ");
     let mut items = Vec::new();
     for statement in text.split("\nuse ").skip(1).filter_map(|rest| rest.split(';').next()) {
