@@ -84,7 +84,6 @@ impl Controlling<'_> {
 
     /// Continues the round in which the voters of group 0 confirm that the catalog is current.
     /// Returns its result once it is over.
-
     #[cold]
     pub(crate) fn confirm_catalog(&mut self) -> Option<Confirmed> {
         let group = self.groups.get(CATALOG_GROUP)?;

@@ -217,7 +217,7 @@ impl Storage {
             growth: growth.max().unwrap_or_default(),
             older_bytes_max: self.cache.limit.bytes,
             wanted_bytes: journals().map(|journal| journal.wanted_bytes()).sum(),
-            produced: produced,
+            produced,
             covers: now.since(since.unwrap_or(self.cache.began)),
         }
     }
