@@ -1,5 +1,6 @@
 //! Tests work that time alone asks for. Neither load nor restarts may put it off.
 
+use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::Producer;
@@ -92,6 +93,42 @@ fn the_scrub_gets_past_a_journal_that_grows_faster_than_it_reads() {
         cluster.skip_ms(90);
     }
     assert_eq!(cluster.snapshot(0).scrub_rounds, 1);
+}
+
+/// Three nodes with a slow scrub. Node 2 has restarted, and its disk keeps it from catching up.
+fn with_replica_behind() -> Cluster {
+    let mut cluster = Cluster::with_topic_and(3, |_, config| {
+        (config.journal_cache_bytes, config.scrub_bytes_per_second) = (64 << 10, 64 << 10);
+    });
+    cluster.fill(0, -1, 0..100);
+    cluster.stop(2);
+    cluster.fill(0, -1, 100..200);
+    cluster.hang(2, |output| matches!(output, Output::WriteJournal { .. }));
+    cluster.restart(2);
+    cluster.run_ms(5000);
+    assert!(cluster.snapshot(2).serving);
+    assert_eq!(cluster.snapshot(2).scrub_bytes, 0);
+    cluster
+}
+
+#[test]
+fn the_scrub_waits_until_a_replica_has_caught_up() {
+    let mut cluster = with_replica_behind();
+    cluster.hang(2, |_| false);
+    for write in cluster.take_hanging(2) {
+        cluster.carry_out(2, write);
+    }
+    cluster.run_ms(5000);
+    assert!(cluster.snapshot(2).scrub_bytes > 0);
+}
+
+#[test]
+fn the_scrub_goes_on_beside_a_replica_that_never_catches_up() {
+    let mut cluster = with_replica_behind();
+    cluster.run_coarsely_ms(14 * 60_000);
+    assert_eq!(cluster.snapshot(2).scrub_bytes, 0);
+    cluster.run_coarsely_ms(2 * 60_000);
+    assert!(cluster.snapshot(2).scrub_bytes > 0);
 }
 
 #[test]

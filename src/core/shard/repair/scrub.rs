@@ -22,8 +22,8 @@ pub(crate) const SCRUB_PAUSE: Duration = Duration::from_secs(3600);
 /// random segment. Otherwise a node that is restarted regularly would never read its last journals.
 const LONG_ROUND_SECONDS: u64 = 600;
 
-/// How long the scrub waits before it checks again whether the shard serves.
-const NOT_SERVING_PAUSE: Duration = Duration::from_secs(1);
+/// How long a scrub that must wait does so, before it checks again.
+pub(crate) const SCRUB_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A repair for which the scrub waits.
 #[derive(Clone, Copy, Debug)]
@@ -154,13 +154,14 @@ impl Scrub {
 }
 
 impl Repair<'_> {
-    /// Reads the next part of a journal, if it is time. A shard that doesn't serve yet must wait.
+    /// Reads the next part of a journal, if it is time. The scrub waits while the shard doesn't
+    /// serve yet, and while one of its replicas catches up.
     pub fn scrub(&mut self, serves: bool, now: Now) {
         if self.repairs.scrub.next > now.time {
             return;
         }
-        if !serves {
-            self.repairs.scrub.next = now.time + NOT_SERVING_PAUSE;
+        if !serves || self.groups.iter().any(|group| group.holds_up_scrub(now.time)) {
+            self.repairs.scrub.next = now.time + SCRUB_RETRY_PAUSE;
             return;
         }
         let scrub = &mut self.repairs.scrub;

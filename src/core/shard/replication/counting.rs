@@ -29,6 +29,9 @@ const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 /// A voter only counts as unreachable once the link to it has been missing for this long. Shorter
 /// gaps are normal when its node has just started or died.
 const UNLINKED_AFTER: Duration = Duration::from_secs(3);
+/// A replica that catches up has the scrub's share of the disk for at most this long. One that
+/// never catches up must still find its damaged records.
+const SCRUB_WAIT_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// Why a replica doesn't count for its group's majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,6 +104,12 @@ impl RaftGroup {
         }
     }
 
+    /// Whether the scrub waits for this replica to catch up. A slow disk has little time left
+    /// beside the new records, and until the replica is in sync, no other node may fail.
+    pub(crate) fn holds_up_scrub(&self, now: Time) -> bool {
+        self.behind_since.is_some_and(|since| now.since(since) < SCRUB_WAIT_MAX)
+    }
+
     /// The voters that are running, but to which this member has had no link for `UNLINKED_AFTER`.
     pub(crate) fn unlinked(&self, now: Time) -> impl Iterator<Item = NodeId> {
         self.log.replica.voters().iter().copied().filter(move |node| {
@@ -119,6 +128,11 @@ impl RaftGroup {
     /// Measures the lag, with each tick. Returns the leader if it must be asked now where its
     /// journal ends.
     pub(crate) fn measure_lag(&mut self, now: Time) -> Option<NodeId> {
+        let is_behind = matches!(
+            self.uncounted(),
+            Some(Uncounted::Installing | Uncounted::Learner | Uncounted::Behind)
+        );
+        self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(now));
         if self.is_installing() {
             self.lag = Lag::default();
             return None;

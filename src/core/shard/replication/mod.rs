@@ -95,6 +95,8 @@ pub struct RaftGroup {
     /// node may be one of them.
     pub disk_health: DiskHealth,
     lag: Lag,
+    /// Since when this member has been catching up with its leader.
+    behind_since: Option<Time>,
     followers: in_sync::Followers,
     /// The voters that are running but have no link to this member, each with the time since when.
     unlinked_since: BTreeMap<NodeId, Time>,
@@ -118,6 +120,7 @@ impl RaftGroup {
             snapshots: Snapshots::default(),
             disk_health: DiskHealth::default(),
             lag: Lag::default(),
+            behind_since: None,
             followers: Default::default(),
             unlinked_since: BTreeMap::new(),
             readers: Readers::default(),

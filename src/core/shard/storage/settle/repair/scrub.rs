@@ -13,6 +13,7 @@ use crate::dense::jobs::Task;
 use crate::dense::jobs::check::{Check, Checked};
 use crate::dense::manifest::Flaw;
 use crate::shard::boundary::output::LogLevel;
+use crate::shard::repair::scrub::SCRUB_RETRY_PAUSE;
 use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::Proposal;
 use crate::shard::storage::settle::repair::damage::{on_rotten, on_unreadable};
@@ -54,6 +55,10 @@ impl Scrub {
         let rate = context.config.scrub_bytes_per_second.div_ceil(context.group_count as u64);
         let count = context.group.log.settled.manifest.file_count();
         if rate == 0 || count == 0 || !context.has_come(self.not_before) {
+            return None;
+        }
+        if context.group.holds_up_scrub(context.now.time) {
+            context.group.log.settled.plan_by(context.now.time + SCRUB_RETRY_PAUSE);
             return None;
         }
         let files = context.group.log.settled.manifest.files();
