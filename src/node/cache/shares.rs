@@ -68,6 +68,22 @@ struct Share {
     most_wanted: usize,
 }
 
+impl Share {
+    /// Gives back arenas that the shard hasn't needed for a while, one at a time.
+    fn release_surplus(&mut self) {
+        self.surplus_checks += 1;
+        self.most_wanted = self.most_wanted.max(self.wanted);
+        let overdue = self.surplus_checks.checked_sub(SURPLUS_CHECKS);
+        // One spare arena stays, so that a light load doesn't get a new one for each entry.
+        let is_needed = |wanted: usize| self.arenas <= wanted + 1;
+        if is_needed(self.wanted) || (overdue.is_some() && is_needed(self.most_wanted)) {
+            (self.surplus_checks, self.most_wanted) = (0, 0);
+        } else if overdue.is_some_and(|checks| checks.is_multiple_of(RELEASE_CHECKS)) {
+            self.arenas -= 1;
+        }
+    }
+}
+
 /// The arenas of all shards.
 #[derive(Debug)]
 pub(super) struct Shares {
@@ -111,20 +127,7 @@ impl Shares {
     pub fn check(&mut self, supply: Supply) {
         self.covered_shortage = 0;
         self.calm_checks = self.calm_checks.saturating_sub(1);
-        for share in &mut self.shares {
-            // One spare arena stays, so that a light load doesn't get a new one for each entry.
-            let has_surplus = share.arenas > share.wanted + 1;
-            share.surplus_checks = if has_surplus { share.surplus_checks + 1 } else { 0 };
-            share.most_wanted = if has_surplus { share.most_wanted.max(share.wanted) } else { 0 };
-            if share.surplus_checks >= SURPLUS_CHECKS {
-                if share.arenas > share.most_wanted + 1 {
-                    share.arenas -= 1;
-                    share.surplus_checks -= RELEASE_CHECKS;
-                } else {
-                    (share.surplus_checks, share.most_wanted) = (0, 0);
-                }
-            }
-        }
+        self.shares.iter_mut().for_each(Share::release_surplus);
         match supply {
             Supply::Enough { spare } => {
                 self.spare_arenas = spare / ARENA_BYTES;
@@ -264,6 +267,15 @@ mod tests {
         assert_eq!(node.run(10 * RELEASE_CHECKS, PLENTY), [20]);
         assert_eq!(node.run(19 * RELEASE_CHECKS, PLENTY), [1]);
         assert_eq!(node.run(1000, PLENTY), [1]);
+    }
+
+    #[test]
+    fn each_shard_gives_back_its_own_surplus_while_the_load_goes_on() {
+        let mut node = Node::new(1000, &[0.2, 0.1, 0.1]);
+        assert_eq!(node.run(5000, PLENTY), [61, 31, 31]);
+        node.rates = vec![0.1, 0.0, 0.1];
+        assert_eq!(node.run(SURPLUS_CHECKS + 10 * RELEASE_CHECKS, PLENTY), [50, 20, 31]);
+        assert_eq!(node.run(5000, PLENTY), [32, 1, 31]);
     }
 
     #[test]
