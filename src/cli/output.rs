@@ -147,6 +147,7 @@ pub fn human_age(age: Duration) -> String {
         (0, 0, 0) => format!("{seconds} s"),
         (0, 0, minutes) => format!("{minutes} min {} s", seconds % 60),
         (0, hours, minutes) => format!("{hours} h {minutes} min"),
+        (days, 0, _) => plural(days as usize, "day"),
         (days, hours, _) => format!("{} {hours} h", plural(days as usize, "day")),
     }
 }
@@ -209,6 +210,7 @@ mod tests {
         assert_eq!(shown(5), "5 s");
         assert_eq!(shown(65), "1 min 5 s");
         assert_eq!(shown(3_700), "1 h 1 min");
+        assert_eq!(shown(86_400), "1 day");
         assert_eq!(shown(90_000), "1 day 1 h");
     }
 

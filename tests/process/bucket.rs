@@ -92,7 +92,7 @@ fn commands_and_metrics_tell_where_records_lie_and_what_is_wrong_with_the_bucket
         # The collector deletes nothing while it can't read a claim.
         claim=bucket/claims/00000000000000ff-1-cluster-0000000000000001
         echo rot >$claim
-        await says '^node 0: the upkeep of the bucket has failed: .* is damaged' cluster status
+        await says '^node 0: maintenance of the bucket has failed: .* is damaged' cluster status
         has_metric 'bucket_problems.* 1$'
         rm $claim
         await has_metric 'bucket_problems.* 0$'

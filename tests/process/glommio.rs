@@ -26,7 +26,7 @@ use hutong_node::config::allowed_cpus;
 use hutong_testkit::or_skip;
 
 const ON_GLOMMIO: &str = ", on glommio";
-const ON_OWN_EXECUTOR: &str = ", on Hutong's own executor";
+const ON_DEFAULT_RUNTIME: &str = ", on the default runtime";
 const DEFAULT_BUILD: &str = "use the default build of Hutong";
 
 fn default_program() -> Option<PathBuf> {
@@ -119,7 +119,7 @@ fn each_build_opens_what_the_other_has_acknowledged_before_a_kill() {
     }
     broker.stop_cleanly();
     assert_eq!(broker.said().matches(ON_GLOMMIO).count(), 3);
-    assert_eq!(broker.said().matches(ON_OWN_EXECUTOR).count(), 2);
+    assert_eq!(broker.said().matches(ON_DEFAULT_RUNTIME).count(), 2);
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn three_nodes_that_change_their_builds_at_each_kill_under_load_lose_nothing() {
         });
     }
     for said in nodes.all.iter().map(Broker::said) {
-        assert!(said.contains(ON_GLOMMIO) && said.contains(ON_OWN_EXECUTOR), "{said}");
+        assert!(said.contains(ON_GLOMMIO) && said.contains(ON_DEFAULT_RUNTIME), "{said}");
     }
 }
 

@@ -119,7 +119,7 @@ fn name(command: &Command) -> String {
         Command::AllocateProducerIds { .. } | Command::AllocateOwnProducerIds { .. } => {
             "allocate producer ids"
         }
-        Command::ChangeFingerprints(_) => "change receipts of a mirror",
+        Command::ChangeFingerprints(_) => "change fingerprints of a mirror",
         Command::SetLayout { .. } => "set layout",
         Command::RaiseLevel { .. } => "raise level",
         Command::SetTransactionVersion(_) => "set transaction version",

@@ -59,7 +59,7 @@ impl Catalog {
                 format!("allocate {count} producer ids")
             }
             Command::ChangeFingerprints(change) => {
-                format!("change {} receipts of a mirror", change.fingerprints.len())
+                format!("change {} fingerprints of a mirror", change.fingerprints.len())
             }
             Command::SetLayout { layout } => format!("set layout {}", layout.epoch),
             Command::RaiseLevel { to, .. } => format!("raise the cluster level to {to}"),

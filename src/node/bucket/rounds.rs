@@ -89,7 +89,7 @@ impl Rounds {
                 Err(why) => {
                     failures = DOUBLINGS_MAX.min(failures + 1);
                     if failures > QUIET_FAILURES || began.elapsed() > TIMEOUT {
-                        let line = format!("the upkeep of the bucket has failed: {why:#}");
+                        let line = format!("maintenance of the bucket has failed: {why:#}");
                         errors.log(&line);
                         failed_round = Some(line);
                     }

@@ -174,7 +174,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let rest = config.rest.as_ref().map_or(Ok(None), bind_rest)?;
     let registry = config.registry.as_ref().map_or(Ok(None), bind_rest)?;
     let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
-    tracing::info!("records are made durable by {how}");
+    tracing::info!("records are flushed to the disk by {how}");
     tell_of_peers(config, dir);
     exposure::report(&security.exposure, dir.path());
     let (running, until_dropped) = flume::bounded(0);
@@ -243,8 +243,8 @@ fn tell_of_journals(ring: Ring, journals: usize) {
             mib(ahead)
         ),
         None => tracing::info!(
-            "journals (write-ahead logs): {journals}, in files of {}. They keep at least {} on the \
-             disk whatever --journal-bytes says, and take up to {} under load",
+            "journals (write-ahead logs): {journals}, in files of {}. They take at least {} of the \
+             disk, and up to {} under load",
             ByteSize(segment),
             ByteSize(least),
             ByteSize(ring.journal_bytes.max(least).saturating_add(RING_SEGMENTS * least))

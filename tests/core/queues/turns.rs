@@ -28,7 +28,7 @@ fn delayed_ranges_grow_with_their_number_and_their_bound_is_reported() {
         surveyed(cluster).stalled
     };
     assert_eq!((stalled_after(cluster, 0..5000), stalled_after(cluster, 5000..10_000)), (0, 1));
-    cluster.assert_said(0, "lie in 10 stretches");
+    cluster.assert_said(0, "lie in 10 separate ranges");
     cluster.pass_until(60_000, |_| false);
     assert_eq!(own.drain(cluster).len(), 10_000);
 }

@@ -50,7 +50,7 @@ pub use ring::RING_BYTES;
 pub use timers::{Timer, sleep};
 
 /// The name of this runtime, for the log and `hutong doctor`.
-pub const RUNTIME: &str = "Hutong's own executor";
+pub const RUNTIME: &str = "the default runtime";
 /// The choices of I/O on which the tests of a runtime run.
 #[cfg(test)]
 pub(super) const BACKENDS: &[Io] = &[Io::IoUring, Io::Epoll];

@@ -237,8 +237,8 @@ fn of_bound(bound: Bound, bounds: QueueBounds) -> String {
              what fails, or add partitions"
         ),
         Bound::DelayedRanges => format!(
-            "its delayed records lie in {delayed_ranges} stretches: give long delays their own \
-             topic"
+            "its delayed records lie in {delayed_ranges} separate ranges of offsets: give long \
+             delays their own topic"
         ),
         Bound::Shared => format!(
             "the queues of its Raft group keep track of {places} waiting records or ranges: mend \

@@ -8,7 +8,7 @@ use serde::Serialize;
 /// How many examples of each anomaly are kept.
 const EXAMPLES_MAX: usize = 5;
 
-/// What can be wrong with a record. `docs/dev/tools.md` explains each anomaly.
+/// The faults that a record can have. `docs/dev/tools.md` explains each anomaly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Anomaly {
