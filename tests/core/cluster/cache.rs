@@ -425,10 +425,13 @@ fn a_leader_that_is_deposed_forgets_its_consumers() {
 
 #[test]
 fn small_runs_wait_for_their_copy() {
-    let mut load = Load::new(1);
-    (load.value_bytes, load.pause_ms) = (SMALL, 140);
-    let mut steady = load.consumer(0);
-    load.run(150, &mut [&mut steady]);
-    let (jobs_read, copied) = load.cluster.take_job_bytes(0);
-    assert!(jobs_read == 0 && copied > 0, "{jobs_read} {copied}");
+    // The journal turns over in 36 s, and then in 8 s, as one of a shard's many journals does.
+    for (pause_ms, seconds) in [(140, 150), (30, 40)] {
+        let mut load = Load::new(1);
+        (load.value_bytes, load.pause_ms) = (SMALL, pause_ms);
+        let mut steady = load.consumer(0);
+        load.run(seconds, &mut [&mut steady]);
+        let (jobs_read, copied) = load.cluster.take_job_bytes(0);
+        assert!(jobs_read == 0 && copied > 0, "{pause_ms} ms: {jobs_read} {copied}");
+    }
 }

@@ -49,9 +49,9 @@ const UNREAD_DIVISOR: u64 = 4;
 /// After records without a reader have been written for this long, no consumer is expected any
 /// more.
 const UNREAD_PATIENCE: Duration = Duration::from_secs(45);
-/// If a journal turns over in less than this time, the disk has little time left for copying.
-/// Settling then keeps most segments as they are, so no entries are cached for a copy.
-const COPIED_JOURNAL_TIME_MIN: Duration = Duration::from_secs(25);
+/// If a shard's journals grow by more bytes a second than this, the disk has little time left for
+/// copying. Settling then keeps most segments as they are, so no entries are cached for a copy.
+const COPIED_RATE_MAX: u64 = 40 << 20;
 /// Settling usually copies small runs if records fill less than this percentage of the journal.
 const COPIED_BELOW_PERCENT: u64 = 88;
 /// After the load stops looking as if settling will copy it, entries stay cached for this long.
@@ -132,6 +132,8 @@ struct History {
     unread_since: Option<Time>,
     /// Until when entries stay cached so that settling can copy them from memory.
     copied_until: Time,
+    /// How many bytes the journal has lately grown by in a second.
+    rate: u64,
 }
 
 impl Needs {
@@ -245,13 +247,22 @@ impl Needs {
         let scan = self.scan.as_mut()?;
         scan.first_to_upload = scan.first_to_upload.into_iter().chain(to_upload).min();
         let scan = Some(&*scan).filter(|scan| scan.is_over)?;
-        let (history, journal) = (self.histories.get_mut(&scan.group)?, &group.log.journal);
+        let journal = &group.log.journal;
+        let recent_ms = journal.recent_time(now).as_millis().max(1) as u64;
+        self.histories.get_mut(&scan.group)?.rate =
+            1000 * journal.recent_bytes() as u64 / recent_ms;
+        let shard_rate: u64 = self.histories.values().map(|history| history.rate).sum();
+        let history = self.histories.get_mut(&scan.group)?;
         let for_members = history.first_for_members(group, age.unwrap_or(JOURNAL_CACHE_AGE), now);
         let (for_records, spare_from) = match age {
             None => (Some(scan.first_undeleted(journal, now)), None),
             Some(age) => {
                 let unread = history.first_unread(scan, journal, now);
-                let to_copy = history.first_to_copy(scan, journal, size, age, now);
+                if shard_rate <= COPIED_RATE_MAX {
+                    history.expect_copy(scan, journal, size, age, now);
+                }
+                let is_copied = history.leads && now < history.copied_until;
+                let to_copy = is_copied.then(|| journal.start());
                 let spare = unread.into_iter().chain(to_copy).min();
                 (scan.first_for_readers(journal, now), spare.map(|at| at.max(scan.first_live)))
             }
@@ -319,31 +330,21 @@ impl History {
         }
     }
 
-    /// The position from which entries stay cached, so that settling can copy them into a dense
-    /// file without reading the disk. A settle job takes a segment once `size` bytes follow it in
-    /// the journal. It copies the segment if the runs are tiny, or small with much padding.
-    fn first_to_copy(
-        &mut self,
-        scan: &Scan,
-        journal: &Journal,
-        size: u64,
-        age: Duration,
-        now: Time,
-    ) -> Option<Position> {
-        let ms = journal.recent_time(now).as_millis() * u128::from(size);
-        let until_copy_ms = ms / journal.recent_bytes().max(1) as u128;
+    /// Notes if settling will copy the journal's entries into a dense file, which it can do without
+    /// reading the disk if they stay cached. A settle job takes a segment once `size` bytes follow
+    /// it in the journal. It copies the segment if the runs are tiny, or small with much padding.
+    fn expect_copy(&mut self, scan: &Scan, journal: &Journal, size: u64, age: Duration, now: Time) {
         let length = journal.bytes_between(journal.start(), scan.end.max(journal.start()));
         let is_padded =
             100 * scan.recent_bytes < COPIED_BELOW_PERCENT * journal.recent_bytes() as u64;
         let is_tiny = scan.recent_bytes < (scan.recent_runs * TINY_RUN_BYTES) as u64;
         if 2 * scan.small_bytes > scan.recent_bytes
             && (is_padded || is_tiny)
-            && (COPIED_JOURNAL_TIME_MIN.as_millis()..age.as_millis()).contains(&until_copy_ms)
+            && size < self.rate.saturating_mul(age.as_secs())
             // If the journal is longer than this, settling is far behind, and caching won't help.
             && length / 2 <= size + journal.segment_bytes()
         {
             self.copied_until = now + COPY_PATIENCE;
         }
-        (self.leads && now < self.copied_until).then(|| journal.start())
     }
 }
