@@ -33,7 +33,7 @@ const OTHERS: [Headline; 8] = [
     durable("CPU seconds for each GB, on three nodes at 10 MB/s", "three", Figure::Cpu),
     durable("producers' p99 while a consumer reads a backlog", "backlog", Figure::P99),
     durable("write amplification with default clients at 30 MB/s", "rented", Figure::Written),
-    durable("write amplification at 10 MB/s, spread over 48 journals", "journals", Figure::Written),
+    durable("write amplification at 10 MB/s on a node of 48 journals", "journals", Figure::Written),
     durable("requests/s of one small record, after 40 s at full speed", "lasting", Figure::Rate),
     Headline {
         title: "p50 of 2,000 requests/s, if Hutong also answers from memory (`acks=2`)",
