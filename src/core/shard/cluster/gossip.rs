@@ -38,7 +38,7 @@ impl Cluster {
         before.own != overview.own
     }
 
-    /// What the balancer may move.
+    /// The balancer's mode, which limits its moves.
     pub(crate) fn balance_mode(&self, config: &ShardConfig) -> BalanceMode {
         self.control.catalog.broker_config().balance.mode(config.formed_level)
     }

@@ -1,4 +1,4 @@
-//! What this node tells a node that wants to join, and an admin client that it can't serve.
+//! The answers to a node that wants to join, and to an admin client that this node can't serve.
 
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::work::ClusterWork;

@@ -49,7 +49,7 @@ mod repeats;
 pub mod view;
 pub(crate) mod work;
 
-/// What a shard knows of the cluster, and its part in changing it.
+/// A shard's view of the cluster, and the state of the changes that it makes there.
 pub(crate) struct Cluster {
     pub view: ClusterView,
     pub control: CatalogControl,

@@ -1,4 +1,4 @@
-//! What a backup and the bucket's garbage collector ask of a shard's groups.
+//! Queries about a shard's groups, for backups and the bucket's garbage collector.
 
 use crate::shard::Shard;
 use crate::shard::peers::wire::admin_call::AdminCall;

@@ -1,4 +1,4 @@
-//! What the node and the simulator ask about a shard's loads, cache, ACLs and damaged entries.
+//! Queries about a shard's loads, cache, ACLs and damaged entries, for the node and the simulator.
 
 use crate::metadata::layout::loads::Loads;
 use crate::shard::Shard;
