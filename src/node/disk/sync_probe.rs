@@ -22,30 +22,30 @@ const TRIES_MAX: usize = 200;
 
 /// The way that the configuration demands, or else the faster one, with a line for the log.
 pub fn choose(asked: JournalSync, data_dir: &Path) -> (Durability, String) {
-    match asked {
-        JournalSync::Dsync => (Durability::Dsync, "O_DSYNC writes, as asked".into()),
-        JournalSync::Fdatasync => (Durability::Fdatasync, "writes and fdatasync, as asked".into()),
+    let (durability, why) = match asked {
+        JournalSync::Dsync => (Durability::Dsync, "as --journal-sync asks".into()),
+        JournalSync::Fdatasync => (Durability::Fdatasync, "as --journal-sync asks".into()),
         JournalSync::Auto => {
             let path = data_dir.join("probe.tmp");
             let probed = probe(&path);
             let _ = fs::remove_file(&path);
+            let took = |one: Duration| format!("which takes {one:.0?} on this disk");
             match probed {
                 // An fdatasync takes a kernel thread on the shard's own CPU, so it must be clearly
                 // faster.
-                Ok((dsync, fdatasync)) if fdatasync * 5 < dsync * 4 => (
-                    Durability::Fdatasync,
-                    format!("writes and fdatasync ({fdatasync:?} each; O_DSYNC took {dsync:?})"),
-                ),
-                Ok((dsync, fdatasync)) => (
-                    Durability::Dsync,
-                    format!("O_DSYNC writes ({dsync:?} each; fdatasync took {fdatasync:?})"),
-                ),
-                Err(error) => {
-                    (Durability::Dsync, format!("O_DSYNC writes (could not measure: {error})"))
+                Ok((dsync, fdatasync)) if fdatasync * 5 < dsync * 4 => {
+                    (Durability::Fdatasync, took(fdatasync))
                 }
+                Ok((dsync, _)) => (Durability::Dsync, took(dsync)),
+                Err(error) => (Durability::Dsync, format!("which could not be timed: {error}")),
             }
         }
-    }
+    };
+    let way = match durability {
+        Durability::Dsync => "as part of each write (dsync)",
+        Durability::Fdatasync => "after each write (fdatasync)",
+    };
+    (durability, format!("{way}, {why}"))
 }
 
 /// The median durations of a durable write, with O_DSYNC and with an fdatasync.

@@ -473,5 +473,5 @@ fn a_data_dir_of_another_format_is_left_alone() {
 #[test]
 fn the_probe_measures_or_says_why_not() {
     let (_, how) = sync_probe::choose(JournalSync::Auto, &std::env::temp_dir());
-    assert!(how.contains("O_DSYNC") && !how.contains("could not"), "{how}");
+    assert!(how.contains("each write") && how.ends_with("on this disk"), "{how}");
 }

@@ -174,7 +174,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let rest = config.rest.as_ref().map_or(Ok(None), bind_rest)?;
     let registry = config.registry.as_ref().map_or(Ok(None), bind_rest)?;
     let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
-    tracing::info!("records are flushed to the disk by {how}");
+    tracing::info!("records are flushed to the disk {how}");
     tell_of_peers(config, dir);
     exposure::report(&security.exposure, dir.path());
     let (running, until_dropped) = flume::bounded(0);
