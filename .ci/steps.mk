@@ -30,3 +30,4 @@ $(call step,security,build,tests/interop/security --only confluent-kafka --mecha
 $(call step,bucket,build,tests/bucket/run garage)
 $(call step,alerts,build,tests/alerts)
 $(call step,kill-and-compare,build,tests/kill_and_compare.sh)
+$(call step,advice,build,tests/advice/run table)
