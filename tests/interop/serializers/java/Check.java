@@ -11,6 +11,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.ExecutionException;
 import org.apache.avro.Schema;
 import org.apache.avro.SchemaBuilder;
 import org.apache.avro.generic.GenericRecord;
@@ -18,7 +19,6 @@ import org.apache.avro.generic.GenericRecordBuilder;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
-import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
 
 public class Check {
@@ -69,6 +69,8 @@ public class Check {
         Schema first = order().endRecord();
         List<SchemaReference> references = List.of(new SchemaReference("Money", "shop-avro-money", 1));
         client.register(SUBJECT, new AvroSchema(first.toString(List.of(MONEY), false), references, Map.of("Money", MONEY.toString()), null));
+        // The key's serializer has the same settings, so it needs a latest version, too.
+        client.register(TOPIC + "-key", new AvroSchema(Schema.create(Schema.Type.STRING)));
         List<GenericRecord> sent = new ArrayList<>();
         sent.add(send(value(first), Map.of("auto.register.schemas", false, "use.latest.version", true)));
 
@@ -84,8 +86,8 @@ public class Check {
         try {
             send(value(incompatible).set("items", 1), Map.of());
             require(false, "an incompatible schema was taken");
-        } catch (KafkaException refusal) {
-            require((refusal + " " + refusal.getCause()).contains("READER_FIELD_MISSING_DEFAULT_VALUE"), refusal);
+        } catch (ExecutionException refusal) {
+            require(refusal.getCause().getMessage().contains("READER_FIELD_MISSING_DEFAULT_VALUE"), refusal);
         }
 
         List<String> read = new ArrayList<>();
