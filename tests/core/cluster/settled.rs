@@ -273,6 +273,43 @@ fn no_value_is_served_before_a_gap(is_rotten: bool) {
     assert_eq!(offsets(&mut cluster), Vec::from_iter(0..100));
 }
 
+/// Node 2 has restarted with a damaged dense file, and its disk keeps it from catching up.
+fn behind_with_damage() -> Cluster {
+    let mut cluster = cluster(3, &[]);
+    fill(&mut cluster, 64);
+    // So node 2 catches up from the leader's journal, and needs no snapshot.
+    restart_keeping(&mut cluster, 1 << 30);
+    cluster.stop(2);
+    cluster.dense_files(2).values_mut().next().unwrap()[7] ^= 1;
+    cluster.reconfigure(2, |config| config.scrub_bytes_per_second = 1 << 20);
+    fill(&mut cluster, 64);
+    cluster.hang(2, |output| matches!(output, Output::WriteJournal { .. }));
+    cluster.restart(2);
+    cluster.run_ms(20_000);
+    assert_eq!(cluster.said(2, "damaged block in dense file"), 0);
+    cluster
+}
+
+#[test]
+fn the_scrub_of_dense_files_goes_on_beside_a_replica_that_never_catches_up() {
+    let mut cluster = behind_with_damage();
+    cluster.run_coarsely_ms(14 * 60_000);
+    assert_eq!(cluster.said(2, "damaged block in dense file"), 0);
+    cluster.run_coarsely_ms(2 * 60_000);
+    assert_eq!(cluster.said(2, "damaged block in dense file"), 1);
+}
+
+#[test]
+fn the_scrub_of_dense_files_waits_until_a_replica_has_caught_up() {
+    let mut cluster = behind_with_damage();
+    cluster.hang(2, |_| false);
+    for write in cluster.take_hanging(2) {
+        cluster.carry_out(2, write);
+    }
+    cluster.run_ms(20_000);
+    assert_eq!(cluster.said(2, "damaged block in dense file"), 1);
+}
+
 #[test]
 fn compacted_records_before_a_lost_file_wait_until_it_is_replaced() {
     no_value_is_served_before_a_gap(false);
