@@ -2,18 +2,22 @@
 
 use kafka_protocol::messages::DeleteTopicsRequest;
 
-use hutong_core::shard::input::DiskSpace;
+use hutong_core::metadata::{Command, TrashChange};
+use hutong_core::shard::input::{DiskSpace, Input};
+use hutong_core::shard::message::ShardMessage;
+use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::trash_fields::{Deletion, Fate};
-use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::ids::{NodeId, ShardId};
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::time::Wallclock;
 use hutong_testkit::admin::{On, raise_to, set};
 use hutong_testkit::requests::{create_topic, delete_topics};
 use hutong_testkit::{Cluster, Node, Outcome};
 
 use super::{
-    DELETE_ENABLE, TRASH_MS, create, delete, in_trash, listed, purge_request, put, replace,
+    DELETE_ENABLE, TRASH_MS, create, delete, id_of, in_trash, listed, purge_request, put, replace,
     try_restore,
 };
 
@@ -96,6 +100,24 @@ fn neither_a_hold_nor_a_wrong_clock_lets_a_topic_expire() {
     cluster.run_coarsely_ms(60_000);
     let deleted_at = listed(cluster, 0).topics[0].deleted_at;
     assert!(cluster.clocks().wallclock.0 - deleted_at < 70_000);
+}
+
+#[test]
+fn a_deletion_on_a_shard_that_hears_no_other_clock_keeps_its_time_in_the_trash() {
+    for node in 0..3 {
+        let cluster = &mut Cluster::with_topic(3);
+        cluster.set_ahead(node, -30);
+        cluster.run_coarsely_ms(5000);
+        let at = Wallclock(cluster.clocks().wallclock.0 - 30 * 24 * 3_600_000);
+        let put = TrashChange::Put { id: id_of(cluster, "t"), terms: vec![1], at };
+        let message = ShardMessage::Propose { request: 0, command: Command::Trash(put) };
+        cluster.hang(node, |output| matches!(output, Output::SendShard { .. }));
+        cluster.tell(node, Input::FromShard { from: ShardId(1), message });
+        cluster.run_ms(1000);
+        cluster.set_ahead(node, 0);
+        cluster.run_coarsely_ms(60_000);
+        assert_eq!(in_trash(cluster), ["t"], "node {node}");
+    }
 }
 
 #[test]
