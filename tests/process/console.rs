@@ -70,8 +70,10 @@ impl Tool {
         std::fs::read_to_string(self.dir.path.join("err")).unwrap()
     }
 
+    /// Waits for whole lines, since a line's text and its end may come in two writes.
     pub fn wait_for_lines(&self, count: usize) {
-        wait_until("the lines are printed", PATIENCE, || self.printed().lines().count() >= count);
+        let whole_lines = || self.printed().matches('\n').count();
+        wait_until("the lines are printed", PATIENCE, || whole_lines() >= count);
     }
 
     pub fn wait_for_words(&self, words: &str) {
