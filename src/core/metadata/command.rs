@@ -27,6 +27,7 @@ use hutong_protocol::limits::{
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_list};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::time::Wallclock;
 
 pub use super::setting::ConfigChange;
 
@@ -214,6 +215,13 @@ impl Command {
     /// is.
     pub fn unassigned(&self) -> &Command {
         if let Command::Assigned { creation, .. } = self { creation } else { self }
+    }
+
+    /// Sets the time in a command that has one.
+    pub(crate) fn set_date(&mut self, date: Wallclock) {
+        if let Command::Trash(TrashChange::Put { at, .. }) = self {
+            *at = date;
+        }
     }
 
     /// Appends the command's bytes.

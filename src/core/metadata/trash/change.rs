@@ -18,7 +18,7 @@ pub(crate) const EXPIRIES_PER_COMMAND_MAX: usize = 4096;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrashChange {
     /// Deletes a topic into the trash, or for good if its `hutong.trash.ms` is 0. `terms` are as in
-    /// `Command::DeleteTopic`.
+    /// `Command::DeleteTopic`. The leader of group 0 sets `at` when it appends the command.
     Put { id: TopicId, terms: Terms, at: Wallclock },
     /// Restores a topic from the trash.
     Restore(Box<Restoration>),
@@ -52,6 +52,9 @@ pub struct Expiry {
 }
 
 impl TrashChange {
+    /// The time of a deletion that is only proposed. A topic with this time would never expire.
+    pub const UNDATED: Wallclock = Wallclock(i64::MAX);
+
     /// The kind of the command, in a few words.
     pub fn name(&self) -> &'static str {
         match self {

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::metadata::{Applied, Catalog, CatalogError, Command};
+use crate::metadata::{Applied, Catalog, CatalogError, Command, TrashChange};
 
 /// A no-op command: each release refuses it when it is applied, so it only takes a position in the
 /// log of group 0.
@@ -80,8 +80,10 @@ impl Repeats {
         if self.watched.is_empty() {
             return;
         }
+        let mut as_proposed = command.clone();
+        as_proposed.set_date(TrashChange::UNDATED);
         let mut bytes = Vec::new();
-        command.encode(&mut bytes);
+        as_proposed.encode(&mut bytes);
         for request in self.by_bytes.get(&bytes[..]).into_iter().flatten() {
             let watched = self.watched.get_mut(request).expect("it is watched");
             watched.seen.get_or_insert_with(|| result.clone());
@@ -127,8 +129,9 @@ impl Repeats {
         let watched = self.watched.get_mut(&request)?;
         let command = Command::decode(&watched.bytes).expect("it was decoded when it was proposed");
         // An applied command with the same bytes may have come from another client, unless it has a
-        // random id, as a new topic does, or a time. So any other command is proposed again if the
-        // catalog still accepts it, which leads to the same state.
+        // random id, as a new topic does. So any other command is proposed again if the catalog
+        // still accepts it, which leads to the same state. But a change of the trash isn't: it
+        // would undo a later restore or deletion.
         let is_final =
             matches!(command.unassigned(), Command::CreateTopic { .. } | Command::Trash(_))
                 || catalog.check(&command).is_err();

@@ -81,11 +81,6 @@ impl Clocks {
         Now { wallclock: self.date, ..now }
     }
 
-    /// The date that another shard has just given, or this shard's if that one is far behind it.
-    pub fn corrected(&self, date: Wallclock) -> Wallclock {
-        if is_far_ahead(self.date.0, date.0) { self.date } else { date }
-    }
-
     /// Notes the time that another node has told. `members` are all nodes of the cluster.
     pub fn heard(&mut self, node: NodeId, says: Wallclock, members: &[NodeId]) {
         self.readings.insert(node, Now { wallclock: says, ..self.own });

@@ -119,7 +119,6 @@ impl Shard {
     pub(crate) fn admin(&mut self, now: Now) -> Admin<'_> {
         Admin {
             now,
-            date: self.storage.clocks.for_dates(now).wallclock,
             read_barrier: &self.storage.read_barrier,
             config: &self.config,
             control: &mut self.cluster.control,

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use crate::journal::buffer::Buffer;
-use crate::metadata::{Command, TrashChange};
 use crate::shard::Shard;
 use crate::shard::boundary::input::{Input, IoFailure};
 use crate::shard::boundary::message::ShardMessage;
@@ -117,16 +116,9 @@ impl Shard {
         }
     }
 
-    pub(super) fn on_message(&mut self, from: ShardId, mut message: ShardMessage, now: Now) {
+    pub(super) fn on_message(&mut self, from: ShardId, message: ShardMessage, now: Now) {
         if let ShardMessage::Applied { command, .. } = &message {
             self.apis.produce.deleted_topics.note(command, &self.cluster.control.catalog);
-        }
-        // A shard without Raft groups may hear no other node, and so miss that this node's clock is
-        // behind. Its date would end the topic's time in the trash at once.
-        if let ShardMessage::Propose { command, .. } = &mut message
-            && let Command::Trash(TrashChange::Put { at, .. }) = command
-        {
-            *at = self.storage.clocks.corrected(*at);
         }
         match message {
             ShardMessage::Leads { group, leader } => {

@@ -2,22 +2,18 @@
 
 use kafka_protocol::messages::DeleteTopicsRequest;
 
-use hutong_core::metadata::{Command, TrashChange};
-use hutong_core::shard::input::{DiskSpace, Input};
-use hutong_core::shard::message::ShardMessage;
-use hutong_core::shard::output::Output;
+use hutong_core::shard::input::DiskSpace;
 use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::trash_fields::{Deletion, Fate};
-use hutong_protocol::model::ids::{NodeId, ShardId};
+use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_protocol::model::time::Wallclock;
 use hutong_testkit::admin::{On, raise_to, set};
 use hutong_testkit::requests::{create_topic, delete_topics};
 use hutong_testkit::{Cluster, Node, Outcome};
 
 use super::{
-    DELETE_ENABLE, TRASH_MS, create, delete, id_of, in_trash, listed, purge_request, put, replace,
+    DELETE_ENABLE, TRASH_MS, create, delete, in_trash, listed, purge_request, put, replace,
     try_restore,
 };
 
@@ -103,21 +99,33 @@ fn neither_a_hold_nor_a_wrong_clock_lets_a_topic_expire() {
 }
 
 #[test]
-fn a_deletion_on_a_shard_that_hears_no_other_clock_keeps_its_time_in_the_trash() {
-    for node in 0..3 {
-        let cluster = &mut Cluster::with_topic(3);
-        cluster.set_ahead(node, -30);
-        cluster.run_coarsely_ms(5000);
-        let at = Wallclock(cluster.clocks().wallclock.0 - 30 * 24 * 3_600_000);
-        let put = TrashChange::Put { id: id_of(cluster, "t"), terms: vec![1], at };
-        let message = ShardMessage::Propose { request: 0, command: Command::Trash(put) };
-        cluster.hang(node, |output| matches!(output, Output::SendShard { .. }));
-        cluster.tell(node, Input::FromShard { from: ShardId(1), message });
-        cluster.run_ms(1000);
-        cluster.set_ahead(node, 0);
-        cluster.run_coarsely_ms(60_000);
-        assert_eq!(in_trash(cluster), ["t"], "node {node}");
-    }
+fn a_deletion_through_a_node_that_has_heard_no_other_clock_keeps_its_time_in_the_trash() {
+    let cluster = &mut Cluster::with_topic(3);
+    cluster.set_ahead(1, -30);
+    cluster.run_coarsely_ms(5000);
+    // The node forgets the other clocks, and is asked before it hears them again.
+    cluster.cut_off(1, true);
+    cluster.run_coarsely_ms(30_000);
+    let deletion = cluster.send(1, 5, &delete_topics(5, &["t"]).with_timeout_ms(10_000));
+    cluster.run_ms(1);
+    cluster.cut_off(1, false);
+    assert_eq!(deletion.answer(cluster).responses[0].error_code, 0);
+    cluster.run_coarsely_ms(60_000);
+    assert_eq!(in_trash(cluster), ["t"]);
+    let deleted_at = listed(cluster, 0).topics[0].deleted_at;
+    assert!((60_000..70_000).contains(&(cluster.clocks().wallclock.0 - deleted_at)));
+}
+
+#[test]
+fn a_deletion_whose_answer_is_lost_with_the_leader_is_reported_as_done() {
+    let cluster = &mut Cluster::with_topic(3);
+    (1..3).for_each(|node| cluster.stall_disk(node, true));
+    let deletion = cluster.send(1, 5, &delete_topics(5, &["t"]).with_timeout_ms(10_000));
+    cluster.run_ms(20);
+    cluster.kill(0);
+    (1..3).for_each(|node| cluster.stall_disk(node, false));
+    assert_eq!(deletion.answer(cluster).responses[0].error_code, 0);
+    assert_eq!(listed(cluster, 1).topics.len(), 1);
 }
 
 #[test]

@@ -43,7 +43,7 @@ use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
 use hutong_protocol::limits::ACCESS_CHANGES_PER_REQUEST_MAX;
-use hutong_protocol::model::time::{Now, Time, Wallclock};
+use hutong_protocol::model::time::{Now, Time};
 
 pub mod acls;
 pub mod bucket_health;
@@ -67,10 +67,6 @@ pub mod users;
 /// The parts of the shard that admin handlers need.
 pub struct Admin<'a> {
     pub now: Now,
-    /// The time that is recorded for a topic's deletion. While the nodes' clocks disagree, it comes
-    /// from the clock that is furthest ahead, since a late date only keeps the topic in the trash
-    /// longer.
-    pub(crate) date: Wallclock,
     pub config: &'a ShardConfig,
     pub control: &'a mut CatalogControl,
     pub cluster: &'a ClusterView,

@@ -308,7 +308,9 @@ impl Admin<'_> {
             commands.push((topic.is_some() && is_allowed && !again).then(|| {
                 let terms = terms.clone();
                 match has_trash && deletion != Some(Deletion::Final) {
-                    true => Command::Trash(TrashChange::Put { id, terms, at: self.date }),
+                    true => {
+                        Command::Trash(TrashChange::Put { id, terms, at: TrashChange::UNDATED })
+                    }
                     false => Command::DeleteTopic { id, terms },
                 }
             }));

@@ -6,12 +6,19 @@ use crate::shard::log::entry::ControlItem;
 use hutong_protocol::limits::ENTRY_BYTES_TARGET;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::Wallclock;
 
-/// Takes as many control items as an entry has room for.
-pub(super) fn take_control(log: &mut Log) -> (Vec<ControlItem>, Vec<Vec<u8>>) {
+/// Takes as many control items as an entry has room for, and gives commands the entry's `date`.
+///
+/// The shard that proposes a command can't date it. It may have heard no other node's clock, and so
+/// miss that its own is behind. A leader hears the clocks of its followers.
+pub(super) fn take_control(log: &mut Log, date: Wallclock) -> (Vec<ControlItem>, Vec<Vec<u8>>) {
     let mut bytes = 0;
     let mut data = Vec::new();
-    for item in &log.control {
+    for item in &mut log.control {
+        if let ControlItem::Command { command, .. } = item {
+            command.set_date(date);
+        }
         data.push(encode_control(item));
         bytes += RUN_BYTES + control_bytes(item);
         if bytes > ENTRY_BYTES_TARGET {

@@ -204,7 +204,7 @@ fn append_entry(
     answered: &mut impl FnMut(QueuedBatch, ProduceOutcome),
 ) {
     let count = plan.count.min(log.queue.len());
-    let (mut control, mut commands) = take_control(log);
+    let (mut control, mut commands) = take_control(log, plan.now.wallclock);
     workspace.run_of_slot.resize(log.partitions.slot_count(), NONE);
     if !control.is_empty() {
         let epochs = own::Epochs { catalog, term: plan.term };
