@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::group::{ClassicGroup, Member, State, said_bytes};
+use super::revocation::owes_second_round;
 use super::words::{Answer, Fault, Join, Joined, JoinedMember};
 use super::{Classic, Context, Then};
 use crate::coordinator::room::has_room;
@@ -182,6 +183,7 @@ impl Classic<'_> {
         let new_id = join.new_member_id.clone();
         let group = self.at(id);
         let old_leader = group.leader.clone().unwrap_or_default();
+        let must_rebalance = group.state != State::Stable || owes_second_round(group, old_id);
         let joining = group.set_joining(old_id, None);
         let syncing = group.member_mut(old_id).and_then(|member| member.syncing.take());
         group.rename(old_id, new_id.clone());
@@ -192,7 +194,7 @@ impl Classic<'_> {
         let until = context.now.time + join.session_timeout;
         self.renew(id, &new_id, join);
         let group = self.at(id);
-        if group.state != State::Stable || group.elect_protocol() != group.protocol {
+        if must_rebalance || group.elect_protocol() != group.protocol {
             return self.prepare_rebalance(context, id);
         }
         // The member's assignment is still valid, so the other members needn't rebalance.

@@ -4,7 +4,7 @@
 //! once unless the script says `hold`. Each line is one event:
 //!
 //! ```text
-//! join M [static=I] [knows=A,B] [session=MS] [rebalance=MS] [old | new]
+//! join M [static=I] [knows=A,B] [owns=P,Q] [session=MS] [rebalance=MS] [old | new]
 //! fresh M ... (joins without its id)
 //! sync M [M=ASSIGNMENT...] [generation=N] [protocol=P]                       beat M [generation=N]
 //! leave M [static=I]          commit M OFFSET [generation=N]                 commit nobody OFFSET
@@ -13,14 +13,20 @@
 //! ```
 //!
 //! `old` clients (JoinGroup before version 4) join at once. `new` ones (version 9) may be told not
-//! to assign.
+//! to assign. An assignment is any word, or partitions of the topic `t`, such as `t:0,1`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_protocol::messages::{
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicName,
+    consumer_protocol_assignment, consumer_protocol_subscription,
+};
+use kafka_protocol::protocol::Encodable;
 
 use super::super::*;
+use crate::coordinator::modern::embedded;
 use crate::coordinator::tests::{Callers, GROUP, Host, committed, syncing};
 use hutong_protocol::model::ids::FirstKey;
 
@@ -144,6 +150,10 @@ impl Rig {
         let knows = words.value("knows").unwrap_or("range").split(',');
         let instance_id = words.value("static").map(str::to_owned);
         let number = self.callers.count;
+        let metadata = |protocol| match words.value("owns") {
+            Some(owned) => subscription_with(owned),
+            None => Bytes::from(format!("{name} {protocol}")),
+        };
         let join = Join {
             caller,
             group: GROUP.to_owned(),
@@ -159,9 +169,7 @@ impl Rig {
             session_timeout: Duration::from_millis(words.number("session", 1000) as u64),
             rebalance_timeout: Duration::from_millis(words.number("rebalance", 5000) as u64),
             protocol_type: words.value("type").unwrap_or("consumer").to_owned(),
-            protocols: knows
-                .map(|protocol| (protocol.to_owned(), Bytes::from(format!("{name} {protocol}"))))
-                .collect(),
+            protocols: knows.map(|protocol| (protocol.to_owned(), metadata(protocol))).collect(),
             takes_id_first: !words.has("old"),
             skips_assignment: words.has("new"),
         };
@@ -182,9 +190,7 @@ impl Rig {
         let assigned = words.0[2..].iter().filter_map(|word| word.split_once('='));
         let assignments = assigned
             .filter(|(to, _)| self.known.contains_key(*to))
-            .map(|(to, assignment)| {
-                (self.known[to].0.clone(), Bytes::copy_from_slice(assignment.as_bytes()))
-            })
+            .map(|(to, word)| (self.known[to].0.clone(), assignment_of(word)))
             .collect();
         let sync =
             syncing(self.callers.add(name.to_owned()), self.member(name, words), assignments);
@@ -260,9 +266,12 @@ impl Rig {
         match answer {
             Answer::Done => "done".to_owned(),
             Answer::Heartbeat(_) | Answer::Left(_) => unreachable!("nobody asked that"),
-            Answer::Sync(Ok(synced)) => {
-                format!("got {}", String::from_utf8_lossy(&synced.assignment))
-            }
+            Answer::Sync(Ok(synced)) => match embedded::assignment(&synced.assignment) {
+                Some(given) if !given.partitions.is_empty() => {
+                    format!("got {:?}", given.partitions)
+                }
+                _ => format!("got {}", String::from_utf8_lossy(&synced.assignment)),
+            },
             Answer::Sync(Err(fault)) => format!("{fault:?}"),
             Answer::Join(joined) => {
                 if matches!(joined.fault, None | Some(Fault::MemberIdRequired)) {
@@ -287,4 +296,30 @@ fn told_joined(joined: &Joined) -> String {
     let members: Vec<&str> = joined.members.iter().map(|member| member.id.as_str()).collect();
     let skips = if joined.skip_assignment { ", need not assign" } else { "" };
     format!("generation {generation} of {protocol}, leads [{}]{skips}", members.join(" "))
+}
+
+/// The metadata of a cooperative consumer that owns these partitions of the topic `t`.
+fn subscription_with(owned: &str) -> Bytes {
+    let owned = consumer_protocol_subscription::TopicPartition::default()
+        .with_topic(TopicName("t".into()))
+        .with_partitions(numbers(owned));
+    with_version(&ConsumerProtocolSubscription::default().with_owned_partitions(vec![owned]))
+}
+
+fn assignment_of(word: &str) -> Bytes {
+    let Some(given) = word.strip_prefix("t:") else { return word.to_owned().into() };
+    let given = consumer_protocol_assignment::TopicPartition::default()
+        .with_topic(TopicName("t".into()))
+        .with_partitions(numbers(given));
+    with_version(&ConsumerProtocolAssignment::default().with_assigned_partitions(vec![given]))
+}
+
+fn numbers(list: &str) -> Vec<i32> {
+    list.split(',').map(|number| number.parse().expect("a partition")).collect()
+}
+
+fn with_version(message: &impl Encodable) -> Bytes {
+    let mut bytes = 1i16.to_be_bytes().to_vec();
+    message.encode(&mut bytes, 1).expect("it has version 1");
+    bytes.into()
 }

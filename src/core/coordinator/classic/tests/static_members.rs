@@ -84,6 +84,34 @@ fn it_stays_through_rebalances_that_it_misses() {
 }
 
 #[test]
+fn it_starts_the_second_round_of_a_cooperative_rebalance_that_it_has_forgotten() {
+    let rebalance = |assignments| {
+        format!("join b static=B owns=1,2\n join a static=A owns=0\n sync a {assignments}")
+    };
+    let generation = "a: generation 3 of range, leads [a b]\n b: generation 3 of range, a leads";
+    // The first round has taken partition 2 from b. A new coordinator knows that, too.
+    for between in ["", "lead"] {
+        check_after(
+            TWO,
+            &format!("{}\n {between}\n fresh b static=B\n beat a", rebalance("a=t:0 b=t:1")),
+            &format!("{generation}\n a: got [(\"t\", [0])]\n a: RebalanceInProgress"),
+        );
+    }
+    // No round is missing if each of its partitions has an owner.
+    for (assignments, got) in [("a=t:0 b=t:1,2", "0"), ("a=t:0,2 b=t:1", "0, 2")] {
+        check_after(
+            TWO,
+            &format!("{}\n fresh b static=B\n beat a", rebalance(assignments)),
+            &format!(
+                "{generation}\n a: got [(\"t\", [{got}])]
+                 b: generation 3 of range, a leads
+                 a: alive"
+            ),
+        );
+    }
+}
+
+#[test]
 fn an_administrator_lets_it_go_by_its_name() {
     check_after(
         TWO,
