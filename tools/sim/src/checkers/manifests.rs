@@ -246,14 +246,16 @@ impl Checker<'_> {
         // needs stays until the next checkpoint.
         let segment = self.plan.segment_bytes;
         let size = self.plan.settling.journal_bytes(node).max(segment) + segment;
-        let length = group.log.applied().end.0.saturating_sub(group.log.journal.start().0);
+        let disk = &self.hosts[node].disk;
+        let length_from = |from| disk.space_between(group.log.id, from..group.log.applied().end);
+        let length = length_from(group.log.journal.start());
         let waits = group.log.checkpoint.position.0 < group.log.journal.start().0 + segment
             && group
                 .log
                 .partitions
                 .iter()
                 .filter_map(Partition::oldest_position)
-                .all(|oldest| oldest.0 + size >= group.log.applied().end.0);
+                .all(|oldest| length_from(oldest) <= size);
         (length > size && !waits).then(|| format!("the journal keeps {length} bytes"))
     }
 

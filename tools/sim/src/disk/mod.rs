@@ -19,6 +19,7 @@ pub mod losses;
 pub mod segment;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use crate::base::Lie;
 use crate::disk::dense::DenseFiles;
@@ -190,6 +191,18 @@ impl Disk {
     pub fn has_segment_of(&self, group: RaftGroupId, position: Position) -> bool {
         let segment = position.0 / self.segment_bytes;
         self.groups.get(&group.0).is_some_and(|files| files.segments.contains_key(&segment))
+    }
+
+    /// The disk space of a part of a group's journal. It is less than the distance of the positions
+    /// if a segment was closed before it had all of its space.
+    pub fn space_between(&self, group: RaftGroupId, positions: Range<Position>) -> u64 {
+        let Some(files) = self.groups.get(&group.0) else { return 0 };
+        let within = |(number, segment): (&u64, &Segment)| {
+            let start = number * self.segment_bytes;
+            let end = positions.end.0.min(start + segment.space);
+            end.saturating_sub(positions.start.0.max(start))
+        };
+        files.segments.iter().map(within).sum()
     }
 
     /// The position from which a start reads a group's journal.
