@@ -43,6 +43,8 @@ pub(crate) struct AgeClock {
     read_at: Option<Time>,
     /// The longest downtime that counts as time that has passed. A longer one counts as a jump.
     stop_ms_max: i64,
+    /// Whether the feature level stored arrival times at the last reading.
+    had_arrival_times: bool,
     started_at: Time,
     next_save: Time,
 }
@@ -58,7 +60,15 @@ impl AgeClock {
     /// Continues from the notes that were saved before the node's restart.
     pub fn new(notes: AgeNotes, is_alone: bool, now: Time) -> AgeClock {
         let stop_ms_max = if is_alone { STEP_MS_MAX } else { CONFIRMED_STOP_MS_MAX };
-        AgeClock { notes, read_at: None, stop_ms_max, started_at: now, next_save: now }
+        let had_arrival_times = notes.arrival_times_age_ms != Some(0);
+        AgeClock {
+            notes,
+            read_at: None,
+            stop_ms_max,
+            had_arrival_times,
+            started_at: now,
+            next_save: now,
+        }
     }
 
     #[inline(always)]
@@ -87,10 +97,14 @@ impl AgeClock {
         let Change { passed_ms, jump_ms } = self.change(now);
         let is_first = self.read_at.replace(now.time).is_none();
         let AgeNotes { as_of, jumps, spared, arrival_times_age_ms } = &mut self.notes;
-        *arrival_times_age_ms = match level < FeatureLevel::SAFE_DEFAULTS {
-            true => Some(0),
-            false => arrival_times_age_ms.map(|age_ms| age_ms.saturating_add(passed_ms)),
+        // The level may have risen at any moment since the last reading. So the time with arrival
+        // times only counts from the first reading after the rise.
+        let has_arrival_times = level >= FeatureLevel::SAFE_DEFAULTS;
+        *arrival_times_age_ms = match self.had_arrival_times && has_arrival_times {
+            true => arrival_times_age_ms.map(|age_ms| age_ms.saturating_add(passed_ms)),
+            false => Some(0),
         };
+        self.had_arrival_times = has_arrival_times;
         *as_of = Some(now.wallclock);
         jumps.iter_mut().for_each(|jump| jump.age_ms = jump.age_ms.saturating_add(passed_ms));
         if let Some(spared) = spared {
@@ -265,6 +279,22 @@ mod tests {
     fn what_a_clock_has_dated_while_it_was_behind_keeps_its_age() {
         let clock = having_read(&[(0, 0), (1, -720), (2, 0)]);
         assert_eq!(clock.ago(at(169, 0), WEEK), at(1, -720).wallclock.0);
+    }
+
+    #[test]
+    fn an_old_jump_spares_records_until_their_retention_has_surely_passed_since_level_6() {
+        let mut running = having_read(&[(0, 0)]);
+        running.read(at(1, 720), FeatureLevel(5));
+        running.read(at(190, 720), FeatureLevel(5));
+        let restarted = AgeClock::new(running.notes.clone(), false, Time(0));
+        for mut clock in [running, restarted] {
+            // The level has risen between the hours 190 and 200.
+            for (hours, ahead) in [(200, 0), (367, 0), (368, 720)] {
+                clock.read(at(hours, 720), FeatureLevel::NEWEST);
+                let expired_before = clock.ago_for_records(at(hours, 720), WEEK, None);
+                assert_eq!(expired_before, at(hours, ahead).wallclock.0 - WEEK, "hour {hours}");
+            }
+        }
     }
 
     #[test]
