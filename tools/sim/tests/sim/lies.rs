@@ -64,13 +64,13 @@ mod cluster {
     #[test]
     #[ignore = "takes long"]
     fn skipping_the_truncation() {
-        breaks(large_journals(3), Lie::SkipsTruncation, 7, "doesn't hold Written");
+        breaks(large_journals(3), Lie::SkipsTruncation, 2, "doesn't hold Written");
     }
 
     #[test]
     #[ignore = "takes long"]
     fn forgetting_the_vote() {
-        breaks(large_journals(3), Lie::ForgetsVote, 3, "both lead group");
+        breaks(large_journals(3), Lie::ForgetsVote, 1, "both lead group");
     }
 
     #[test]
@@ -100,7 +100,7 @@ mod membership {
     #[test]
     #[ignore = "takes long"]
     fn taking_the_planned_holders_for_the_replicas() {
-        breaks(large_journals(3), Lie::ListsPlannedHolders, 2, "is a voter");
+        breaks(large_journals(3), Lie::ListsPlannedHolders, 1, "is a voter");
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod membership {
     #[test]
     #[ignore = "takes long"]
     fn taking_the_catalog_from_a_node_with_the_only_replica() {
-        breaks(lasting(4, "removals"), Lie::TakesCatalogFromLeaver, 18, "takes no record");
+        breaks(lasting(4, "removals"), Lie::TakesCatalogFromLeaver, 29, "takes no record");
     }
 }
 
@@ -134,7 +134,7 @@ mod groups {
     #[test]
     #[ignore = "takes long"]
     fn never_telling_a_member_to_join_again() {
-        breaks(large_journals(3), Lie::SaysAllIsWell, 5, "belongs to");
+        breaks(large_journals(3), Lie::SaysAllIsWell, 3, "belongs to");
     }
 }
 
@@ -208,7 +208,7 @@ mod dense {
     #[test]
     #[ignore = "takes long"]
     fn compacting_the_last_record_away() {
-        breaks(nodes(1), Lie::DropsLastRecord, 4, "it is the last record");
+        breaks(nodes(1), Lie::DropsLastRecord, 2, "it is the last record");
     }
 
     #[test]
@@ -328,7 +328,7 @@ mod queues {
     #[test]
     #[ignore = "takes long"]
     fn a_bound_that_is_not_reported() {
-        breaks(queues(1), Lie::HidesBound, 37, "waits in vain");
+        breaks(queues(1), Lie::HidesBound, 47, "waits in vain");
     }
 
     #[test]
@@ -341,7 +341,7 @@ mod queues {
     #[ignore = "takes long"]
     fn a_record_that_overtakes_another_with_its_key() {
         breaks(queues(1), Lie::IgnoresKeys, 1, "out of order");
-        breaks(queues(1), Lie::FreesKeyAtRelease, 24, "out of order");
+        breaks(queues(1), Lie::FreesKeyAtRelease, 41, "out of order");
     }
 
     #[test]
@@ -547,7 +547,7 @@ mod while_faults_last {
         breaks(
             Options { settles: false, ..lasting(3, "writes") },
             Lie::SkipsRepair,
-            2,
+            3,
             "doesn't hold Written",
         );
     }

@@ -198,7 +198,7 @@ fn damage_to_dead_letters_is_seen() {
 #[test]
 #[ignore = "rare events take many seeds"]
 fn damage_to_a_topic_that_was_to_be_deleted_is_seen() {
-    pass_and_count(Options { mirror: true, moves: true, ..nodes(3) }, &[671_069], 200, |report| {
+    pass_and_count(Options { trash: true, ..nodes(1) }, &[63_039], 200, |report| {
         [(report.counts.damaged_doomed, "damage in topics to be deleted")].into_iter()
     });
 }
