@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::group::{ClassicGroup, Member, State, said_bytes};
-use super::revocation::owes_second_round;
+use super::restart::needs_rebalance;
 use super::words::{Answer, Fault, Join, Joined, JoinedMember};
 use super::{Classic, Context, Then};
 use crate::coordinator::room::has_room;
@@ -183,7 +183,7 @@ impl Classic<'_> {
         let new_id = join.new_member_id.clone();
         let group = self.at(id);
         let old_leader = group.leader.clone().unwrap_or_default();
-        let must_rebalance = group.state != State::Stable || owes_second_round(group, old_id);
+        let must_rebalance = group.state != State::Stable || needs_rebalance(group, old_id, &join);
         let joining = group.set_joining(old_id, None);
         let syncing = group.member_mut(old_id).and_then(|member| member.syncing.take());
         group.rename(old_id, new_id.clone());

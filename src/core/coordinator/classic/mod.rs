@@ -10,7 +10,7 @@
 //!
 //! - `group`: the state of one consumer group
 //! - `join`, `rebalance`, `sync`: the steps from a new member to new assignments
-//! - `revocation`: whether a static member that returns must start a rebalance
+//! - `restart`: whether a static member that returns must start a rebalance
 //! - `heartbeat`: heartbeats, members that leave, and which members may commit offsets
 //! - `timers`: the timeouts of sessions and rebalances
 
@@ -27,7 +27,7 @@ pub mod group;
 mod heartbeat;
 mod join;
 mod rebalance;
-mod revocation;
+mod restart;
 mod sync;
 mod timers;
 mod words;

@@ -1,7 +1,7 @@
 //! The messages that consumers of the classic protocol exchange through the broker. The broker only
 //! reads them to switch a group between the protocols, to serve members of both in one group, to
-//! find an unfinished cooperative rebalance, and to hide topics from a client that describes a
-//! group.
+//! decide whether a static member's restart needs a rebalance, and to hide topics from a client
+//! that describes a group.
 //!
 //! ```text
 //! subscription  version i16 | topics | user data, from 1: | partitions it has, from 2: |

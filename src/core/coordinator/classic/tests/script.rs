@@ -4,7 +4,7 @@
 //! once unless the script says `hold`. Each line is one event:
 //!
 //! ```text
-//! join M [static=I] [knows=A,B] [owns=P,Q] [session=MS] [rebalance=MS] [old | new]
+//! join M [static=I] [knows=A,B] [reads=T,U] [owns=P,Q] [session=MS] [rebalance=MS] [old | new]
 //! fresh M ... (joins without its id)
 //! sync M [M=ASSIGNMENT...] [generation=N] [protocol=P]                       beat M [generation=N]
 //! leave M [static=I]          commit M OFFSET [generation=N]                 commit nobody OFFSET
@@ -150,9 +150,9 @@ impl Rig {
         let knows = words.value("knows").unwrap_or("range").split(',');
         let instance_id = words.value("static").map(str::to_owned);
         let number = self.callers.count;
-        let metadata = |protocol| match words.value("owns") {
-            Some(owned) => subscription_with(owned),
-            None => Bytes::from(format!("{name} {protocol}")),
+        let metadata = |protocol| match (words.value("reads"), words.value("owns")) {
+            (None, None) => Bytes::from(format!("{name} {protocol}")),
+            (topics, owned) => subscription_of(topics.unwrap_or("t"), owned),
         };
         let join = Join {
             caller,
@@ -298,12 +298,17 @@ fn told_joined(joined: &Joined) -> String {
     format!("generation {generation} of {protocol}, leads [{}]{skips}", members.join(" "))
 }
 
-/// The metadata of a cooperative consumer that owns these partitions of the topic `t`.
-fn subscription_with(owned: &str) -> Bytes {
-    let owned = consumer_protocol_subscription::TopicPartition::default()
-        .with_topic(TopicName("t".into()))
-        .with_partitions(numbers(owned));
-    with_version(&ConsumerProtocolSubscription::default().with_owned_partitions(vec![owned]))
+/// The metadata of a consumer of `topics`, which may own some partitions of the topic `t`.
+fn subscription_of(topics: &str, owned: Option<&str>) -> Bytes {
+    let owned = owned.map(|owned| {
+        consumer_protocol_subscription::TopicPartition::default()
+            .with_topic(TopicName("t".into()))
+            .with_partitions(numbers(owned))
+    });
+    let subscription = ConsumerProtocolSubscription::default()
+        .with_topics(topics.split(',').map(|topic| topic.to_owned().into()).collect())
+        .with_owned_partitions(Vec::from_iter(owned));
+    with_version(&subscription)
 }
 
 fn assignment_of(word: &str) -> Bytes {

@@ -112,6 +112,17 @@ fn it_starts_the_second_round_of_a_cooperative_rebalance_that_it_has_forgotten()
 }
 
 #[test]
+fn it_starts_a_rebalance_if_it_comes_back_with_other_topics() {
+    let stayed = "b: generation 2 of range, a leads";
+    let back =
+        |topics| format!("fresh b static=B reads=t,u\n fresh b static=B reads={topics}\n beat a");
+    check_after(TWO, &back("u,t"), &format!("{stayed}\n {stayed}\n a: alive"));
+    for topics in ["t", "t,u,v", "t,v"] {
+        check_after(TWO, &back(topics), &format!("{stayed}\n a: RebalanceInProgress"));
+    }
+}
+
+#[test]
 fn an_administrator_lets_it_go_by_its_name() {
     check_after(
         TWO,
