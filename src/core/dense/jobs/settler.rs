@@ -18,7 +18,7 @@ pub struct Settler {
     pub from: Position,
     /// The offset of the partition's next record that isn't settled.
     pub next: Offset,
-    /// The size of the partition's records before `next`.
+    /// The size of the partition's records before `next`, or `u64::MAX` if that is unknown.
     pub bytes_before: u64,
     pub max_timestamp: i64,
     /// The first offset of the partition that must be copied. Dense files already have the earlier
@@ -49,12 +49,19 @@ impl Settler {
         copy_from: Offset,
     ) -> Settler {
         let next = partition.journal_from();
+        // The sparse index may begin with deleted records in a segment that is gone. The job can't
+        // count their bytes. With too low a count, the partition would seem larger than it is, and
+        // `retention.bytes` would delete too much.
+        let bytes_before = match partition.oldest_position() < Some(entries.start) {
+            true => u64::MAX,
+            false => partition.index.bytes_before(next),
+        };
         Settler {
             key: partition.key,
             class,
             from: entries.start,
             next,
-            bytes_before: partition.index.bytes_before(next),
+            bytes_before,
             max_timestamp: i64::MIN,
             copy_from,
             lost: Vec::new(),
@@ -82,7 +89,7 @@ impl Settler {
         }
         self.goes_on_at(run.offsets.start);
         self.next = self.next.max(run.offsets.end);
-        self.bytes_before += u64::from(run.bytes);
+        self.bytes_before = self.bytes_before.saturating_add(run.bytes.into());
         self.max_timestamp = self.max_timestamp.max(run.timestamp);
         run.offsets.end > self.copy_from
     }
@@ -110,5 +117,46 @@ impl Settler {
         if position >= self.as_of {
             self.goes_on_at(self.offsets.end);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::partition::index::{IndexEntry, RunPlace};
+
+    const KEY: PartitionKey = PartitionKey(1);
+    const BYTES: u32 = 100;
+
+    fn entry_of(offset: i64) -> Position {
+        Position(4096 * (offset as u64 + 1))
+    }
+
+    #[test]
+    fn deleted_records_in_a_removed_segment_do_not_count_towards_a_partitions_size() {
+        let mut partition = Partition::new(KEY);
+        for offset in 0..10 {
+            let (base_offset, last_offset) = (Offset(offset), Offset(offset));
+            let entry = entry_of(offset);
+            let run =
+                RunPlace { base_offset, last_offset, entry, at: 0, bytes: BYTES, max_timestamp: 0 };
+            partition.append(Term(1), run);
+        }
+        partition.commit(Offset(10));
+        partition.trim(Offset(5));
+        partition.index.evict_before(entry_of(10));
+
+        let journal = entry_of(5)..entry_of(10);
+        let mut settler = Settler::new(&partition, Class::Lasting, journal, Offset(5));
+        for offset in 5..8 {
+            let offsets = Offset(offset)..Offset(offset + 1);
+            let run = Run { key: KEY, at: 0, bytes: BYTES, mark: 0, offsets, timestamp: 0 };
+            assert!(settler.passes(entry_of(offset), &run));
+        }
+        let Settler { next: offset, bytes_before, .. } = settler;
+        let next = IndexEntry { offset, entry: entry_of(8), bytes_before, max_timestamp_before: 0 };
+        partition.release(next, None);
+        assert_eq!(partition.journal_from(), Offset(8));
+        assert!(partition.index.bytes_at_least(Offset(8)) <= 2 * u64::from(BYTES));
     }
 }
