@@ -68,7 +68,10 @@ impl Checker<'_> {
             }
         }
         if was_damaged && is_whole {
-            if host.work.values().any(|work| work.may_report_damage(id)) {
+            // A kept segment's damaged block enters the manifest in a later time slice, perhaps
+            // long after its job has ended.
+            let is_keeping = group.log.settled.is_keeping;
+            if is_keeping || host.work.values().any(|work| work.may_report_damage(id)) {
                 self.hosts[node].intact_but_busy.insert(id);
                 return Ok(());
             }
