@@ -48,6 +48,8 @@ impl Plan {
                 (self.groups, self.topics, self.restart) = (3, 4, SECOND);
                 (self.spares, self.change_every) = (2, SECOND);
             }
+            // This bug needs partitions on another shard than the first.
+            Lie::DropsTrashedPartitions => (self.shards, self.groups, self.topics) = (2, 2, 3),
             Lie::ForgetsGroups => self.faults_for = 30 * SECOND,
             Lie::ForgetsCommit | Lie::GivesTwice => {
                 self.consumer_groups = 2;

@@ -50,8 +50,7 @@ fn an_early_expiry_is_found() {
 #[test]
 #[ignore = "takes long"]
 fn a_shard_that_drops_the_partitions_of_the_trash_is_found() {
-    // With a planted bug, a single node adds no Raft groups, so only its shard 0 has partitions.
-    breaks(with_trash(nodes(3)), Lie::DropsTrashedPartitions, 1, "lacks partition");
+    breaks(with_trash(nodes(1)), Lie::DropsTrashedPartitions, 1, "lacks partition");
 }
 
 #[test]
