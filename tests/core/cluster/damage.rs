@@ -188,6 +188,28 @@ fn the_scrub_finds_what_has_rotted_before_anybody_needs_it() {
 }
 
 #[test]
+fn the_scrub_returns_to_what_it_has_left_out_once_the_header_before_that_is_repaired() {
+    let (mut cluster, _, [follower, whole]) = filled(SCRUB);
+    cluster.run_ms(3000);
+    // Without its magic, an entry doesn't say where the next one begins.
+    for offset in [20, 60] {
+        let position = cluster.position_of(whole, offset);
+        cluster.rot(follower, position, 1);
+    }
+    cluster.cut_off(follower, true);
+    cluster.skip_ms(SCRUB_PAUSE_MS);
+    cluster.run_ms(3000);
+    assert_eq!(repairs(&cluster, follower), (1, 0));
+    cluster.cut_off(follower, false);
+    cluster.run_ms(15_000);
+    assert_eq!(repairs(&cluster, follower), (2, 2));
+    cluster.assert_journals_agree();
+    let read = cluster.snapshot(follower).scrub_bytes;
+    cluster.run_ms(5000);
+    assert_eq!(cluster.snapshot(follower).scrub_bytes, read, "it pauses again");
+}
+
+#[test]
 fn what_was_repaired_while_the_scrub_read_it_is_no_end_of_the_scrub() {
     let (mut cluster, leader, _) = filled(SCRUB);
     let [first, second] = [20, 21].map(|offset| cluster.position_of(leader, offset));

@@ -52,8 +52,14 @@ pub struct Scrub {
     until: Option<Position>,
     /// The random number that chooses where the first round begins. It is `None` once it is used.
     seed: Option<u64>,
-    /// Whether this round of the scrub began in the middle of the journals.
+    /// Whether the next round follows this one without a pause. That is so if this round began in
+    /// the middle of the journals, or has left out entries that can be read now.
     is_partial: bool,
+    /// Whether the scrub is in the pause between two rounds.
+    is_pausing: bool,
+    /// Whether the scrub has gone past damage that no node could repair then. It may have left out
+    /// the rest of that segment, since a damaged header doesn't say where the next entry begins.
+    has_passed_damage: bool,
     /// Set while the scrub waits for a repair.
     waits: Option<AwaitedRepair>,
     /// The last place that was repaired for the scrub. If it is damaged again, the scrub doesn't
@@ -79,6 +85,8 @@ impl Scrub {
             until: None,
             seed: Some(seed),
             is_partial: false,
+            is_pausing: false,
+            has_passed_damage: false,
             waits: None,
             repaired: None,
             reached: BTreeMap::new(),
@@ -139,14 +147,27 @@ impl Scrub {
         }
     }
 
-    /// Resumes the scrub if it waits for the repair of this place, which has succeeded or has
-    /// failed for now.
-    pub(super) fn on_outcome(&mut self, group: RaftGroupId, at: Position, repaired: bool) {
-        let Some(AwaitedRepair { place, otherwise }) = self.waits else { return };
-        if (place.group, place.at) != (group, at) {
-            return;
+    /// Reads all journals again without the usual pause. Further damage must be found while other
+    /// nodes still have the entries.
+    fn repeat_round(&mut self) {
+        match self.is_pausing {
+            true => self.next = Time(0),
+            false => self.is_partial = true,
         }
-        self.waits = None;
+    }
+
+    /// Resumes the scrub if it waits for the repair of this place, which has succeeded or has
+    /// failed for now. Any other repair that succeeds may be of damage that the scrub has passed.
+    pub(super) fn on_outcome(&mut self, group: RaftGroupId, at: Position, repaired: bool) {
+        let is_awaited =
+            |waits: &mut AwaitedRepair| (waits.place.group, waits.place.at) == (group, at);
+        let Some(AwaitedRepair { place, otherwise }) = self.waits.take_if(is_awaited) else {
+            if repaired && std::mem::take(&mut self.has_passed_damage) {
+                self.repeat_round();
+            }
+            return;
+        };
+        self.has_passed_damage |= !repaired;
         self.next = Time(0);
         self.place = Some(if repaired { place } else { otherwise });
         self.repaired = repaired.then_some(at);
@@ -165,6 +186,7 @@ impl Repair<'_> {
             return;
         }
         let scrub = &mut self.repairs.scrub;
+        scrub.is_pausing = false;
         if let Some(seed) = scrub.seed.take() {
             scrub.begin_anywhere(self.groups, seed);
         }
@@ -174,6 +196,7 @@ impl Repair<'_> {
             scrub.until = None;
             if !std::mem::take(&mut scrub.is_partial) {
                 scrub.rounds += 1;
+                scrub.is_pausing = true;
                 scrub.next = now.time + SCRUB_PAUSE;
             }
             return;
@@ -270,6 +293,7 @@ impl Repair<'_> {
             scrub.waits = Some(AwaitedRepair { place, otherwise });
             scrub.next = Time::NEVER;
         } else {
+            scrub.has_passed_damage |= scrub.repaired != Some(place.at);
             scrub.go_on(otherwise, now);
         }
     }
