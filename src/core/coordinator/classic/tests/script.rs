@@ -19,16 +19,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::{
-    ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicName,
-    consumer_protocol_assignment, consumer_protocol_subscription,
-};
-use kafka_protocol::protocol::Encodable;
 
 use super::super::*;
 use crate::coordinator::modern::embedded;
 use crate::coordinator::tests::{Callers, GROUP, Host, committed, syncing};
 use hutong_protocol::model::ids::FirstKey;
+
+/// The first version in which a subscription names the partitions that the member owns.
+const VERSION: [u8; 2] = 1i16.to_be_bytes();
+const NO_USER_DATA: [u8; 4] = (-1i32).to_be_bytes();
 
 /// Runs a script and compares the answers.
 pub fn check(script: &str, expected: &str) {
@@ -300,31 +299,26 @@ fn told_joined(joined: &Joined) -> String {
 
 /// The metadata of a consumer of `topics`, which may own some partitions of the topic `t`.
 fn subscription_of(topics: &str, owned: Option<&str>) -> Bytes {
-    let owned = owned.map(|owned| {
-        consumer_protocol_subscription::TopicPartition::default()
-            .with_topic(TopicName("t".into()))
-            .with_partitions(numbers(owned))
-    });
-    let subscription = ConsumerProtocolSubscription::default()
-        .with_topics(topics.split(',').map(|topic| topic.to_owned().into()).collect())
-        .with_owned_partitions(Vec::from_iter(owned));
-    with_version(&subscription)
+    let topics = list(topics.split(',').map(text));
+    let owned = list(owned.map(partitions_of_t));
+    [&VERSION[..], &topics, &NO_USER_DATA, &owned].concat().into()
 }
 
 fn assignment_of(word: &str) -> Bytes {
     let Some(given) = word.strip_prefix("t:") else { return word.to_owned().into() };
-    let given = consumer_protocol_assignment::TopicPartition::default()
-        .with_topic(TopicName("t".into()))
-        .with_partitions(numbers(given));
-    with_version(&ConsumerProtocolAssignment::default().with_assigned_partitions(vec![given]))
+    [&VERSION[..], &list([partitions_of_t(given)]), &NO_USER_DATA].concat().into()
 }
 
-fn numbers(list: &str) -> Vec<i32> {
-    list.split(',').map(|number| number.parse().expect("a partition")).collect()
+fn partitions_of_t(numbers: &str) -> Vec<u8> {
+    let number = |number: &str| number.parse::<i32>().expect("a partition").to_be_bytes().to_vec();
+    [text("t"), list(numbers.split(',').map(number))].concat()
 }
 
-fn with_version(message: &impl Encodable) -> Bytes {
-    let mut bytes = 1i16.to_be_bytes().to_vec();
-    message.encode(&mut bytes, 1).expect("it has version 1");
-    bytes.into()
+fn text(text: &str) -> Vec<u8> {
+    [&(text.len() as i16).to_be_bytes(), text.as_bytes()].concat()
+}
+
+fn list(items: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
+    let items = Vec::from_iter(items);
+    [(items.len() as i32).to_be_bytes().to_vec(), items.concat()].concat()
 }
