@@ -300,9 +300,22 @@ pub const PRODUCER_BATCHES_REMEMBERED: usize = 5;
 /// the longest is forgotten first.
 pub const PRODUCERS_PER_PARTITION_MAX: usize = 10_000;
 
-/// How many names of deleted topics a shard remembers. They help idempotent producers that continue
-/// with a new topic of the same name.
-pub const DELETED_TOPICS_REMEMBERED: usize = 1000;
+/// How many batches a shard remembers that it has refused for a gap in their sequence numbers. More
+/// are refused until one of these is sent again.
+pub const GAPS_REMEMBERED: usize = 10_000;
+
+/// How long such a batch is remembered. That is longer than clients pause before a retry.
+pub const GAPS_REMEMBERED_MS: u32 = 60_000;
+
+/// A repeated batch with more decompressed bytes isn't compared with the stored one.
+pub const DUPLICATE_DECOMPRESSED_BYTES_MAX: u64 = 16 << 20;
+
+/// How many stored batches a shard reads at a time, to compare them with repeated ones. The
+/// producers of further repeated batches must try again.
+pub const DUPLICATE_READS_MAX: usize = 64;
+
+/// A stored batch that isn't read within this time counts as unreadable for such a comparison.
+pub const DUPLICATE_READ_MS: u32 = 5000;
 
 /// A checkpoint of a group's indexes is written each time the journal has grown by this much. So a
 /// restart reads little more of the journal than this.
@@ -787,11 +800,6 @@ pub const FETCH_ABORTED_MAX: usize = 10_000;
 /// How much memory the staged offsets of one Raft group may take. Beyond that, producers are told
 /// to try again, since the end of any transaction makes room.
 pub const STAGED_OFFSETS_BYTES_MAX: usize = 64 << 20;
-/// How many refused first batches a leader remembers. The lowest producer id is forgotten first.
-pub const EXPECTED_BATCHES_MAX: usize = 100_000;
-/// How many batches a shard remembers that it has refused for the moment. The oldest one is
-/// forgotten first.
-pub const REFUSED_BATCHES_MAX: usize = 10_000;
 /// A producer with this epoch gets a new producer id, long before an epoch could overflow.
 pub const PRODUCER_EPOCH_MAX: i16 = 30_000;
 /// How long a request waits for a coordinator or a participant. Then its client is told to ask

@@ -13,6 +13,7 @@ mod consumer_groups;
 mod consumer_protocol;
 mod defaults;
 mod moves;
+mod producers;
 mod queues;
 mod schemas;
 mod shard;

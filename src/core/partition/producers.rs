@@ -1,14 +1,15 @@
 //! The idempotent producers of a partition (KIP-98), with the last batches of each.
 //!
 //! A producer numbers its records for each partition. A batch that already exists is answered with
-//! its old offset. A batch that would leave a gap is refused. The rules are those of Kafka's
-//! `ProducerAppendInfo`.
+//! its old offset. A batch that would leave a gap is left to the shard's `log/gaps`. The other
+//! rules are those of Kafka's `ProducerAppendInfo`.
 
 use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
 use crate::partition::transactions::Open;
+use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
 use hutong_protocol::model::position::Offset;
 
@@ -24,6 +25,17 @@ pub struct Sequence {
 }
 
 impl Sequence {
+    /// The sequence numbers of a batch, if an idempotent producer has sent it.
+    #[inline(always)]
+    pub(crate) fn of(header: &BatchHeader) -> Option<Sequence> {
+        (header.producer_id >= 0).then_some(Sequence {
+            producer_id: header.producer_id,
+            epoch: header.producer_epoch,
+            first: header.base_sequence,
+            count: header.record_count,
+        })
+    }
+
     /// The number of the last record. After `i32::MAX` comes 0.
     pub fn last(&self) -> i32 {
         ((i64::from(self.first) + i64::from(self.count) - 1) % (1 << 31)) as i32
@@ -34,13 +46,10 @@ impl Sequence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SequenceCheck {
     Append,
-    /// The partition doesn't know the producer, and the batch's first sequence number isn't 0. The
-    /// batch may be appended, unless the caller knows that it has overtaken an earlier one.
-    Unknown,
     /// The batch already exists, at this offset.
     Duplicate(Offset),
-    /// The batch doesn't follow the producer's last batch.
-    OutOfOrder,
+    /// The batch neither follows the producer's last batch, nor begins its numbers at 0.
+    Gap,
     /// A newer instance of this producer has already written.
     Fenced,
 }
@@ -85,28 +94,14 @@ pub struct Remembered {
 }
 
 impl Producers {
-    /// Checks a batch's sequence numbers before it is appended. `is_new` says that no producer can
-    /// have written to the partition before.
-    pub fn judge(&self, sequence: &Sequence, is_new: bool) -> SequenceCheck {
-        let Some(producer) = self.by_id.get(&sequence.producer_id) else {
-            // In a new partition, a later batch may have overtaken the producer's first one. If it
-            // were appended, the first one could only be refused. Elsewhere the producer may have
-            // been forgotten, and continues where it was.
-            return match sequence.first {
-                0 => SequenceCheck::Append,
-                _ if is_new => SequenceCheck::OutOfOrder,
-                _ => SequenceCheck::Unknown,
-            };
+    /// Checks a batch's sequence numbers before it is appended.
+    pub fn judge(&self, sequence: &Sequence) -> SequenceCheck {
+        let known = self.by_id.get(&sequence.producer_id);
+        let Some(producer) = known.filter(|producer| sequence.epoch <= producer.epoch) else {
+            return if sequence.first == 0 { SequenceCheck::Append } else { SequenceCheck::Gap };
         };
         if sequence.epoch < producer.epoch {
             return SequenceCheck::Fenced;
-        }
-        if sequence.epoch > producer.epoch {
-            return if sequence.first == 0 {
-                SequenceCheck::Append
-            } else {
-                SequenceCheck::OutOfOrder
-            };
         }
         let last = sequence.last();
         for batch in &producer.batches {
@@ -115,7 +110,7 @@ impl Producers {
             }
         }
         match producer.batches.back() {
-            Some(batch) if !follows(batch.last, sequence.first) => SequenceCheck::OutOfOrder,
+            Some(batch) if !follows(batch.last, sequence.first) => SequenceCheck::Gap,
             _ => SequenceCheck::Append,
         }
     }
@@ -125,10 +120,9 @@ impl Producers {
     pub(crate) fn jumps_from(&self, sequence: &Sequence) -> Option<Offset> {
         let producer = self.by_id.get(&sequence.producer_id)?;
         let last = producer.batches.back()?;
-        // Sequence numbers wrap around, so a distance of less than half their range counts as
-        // ahead.
-        let gap = sequence.first.wrapping_sub(last.last) & i32::MAX;
-        (sequence.epoch > producer.epoch || (1..1 << 30).contains(&gap)).then_some(last.base_offset)
+        let is_later = sequence.epoch > producer.epoch
+            || (sequence.epoch == producer.epoch && is_ahead(sequence.first, last.last));
+        is_later.then_some(last.base_offset)
     }
 
     /// Remembers a batch that was appended.
@@ -237,6 +231,11 @@ impl Producers {
         }
     }
 
+    /// Whether a batch of this producer is remembered.
+    pub(crate) fn knows(&self, producer_id: i64) -> bool {
+        self.by_id.contains_key(&producer_id)
+    }
+
     /// Whether no producer is known.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
@@ -252,6 +251,12 @@ impl Producers {
     pub(super) fn insert(&mut self, id: i64, producer: Producer) {
         self.by_id.insert(id, producer);
     }
+}
+
+/// Whether a sequence number comes after `other`. The numbers wrap around, so a distance of less
+/// than half their range counts as ahead.
+pub(crate) fn is_ahead(number: i32, other: i32) -> bool {
+    (1..1 << 30).contains(&(number.wrapping_sub(other) & i32::MAX))
 }
 
 fn follows(last: i32, next: i32) -> bool {

@@ -203,28 +203,20 @@ fn sequence(epoch: i16, first: i32, count: i32) -> Sequence {
 #[test]
 fn a_producer_is_held_to_its_sequence() {
     let mut producers = Producers::default();
-    assert_eq!(
-        producers.judge(&sequence(0, 5, 1), false),
-        SequenceCheck::Unknown,
-        "nothing is known of it"
-    );
+    assert_eq!(producers.judge(&sequence(0, 5, 1)), SequenceCheck::Gap, "nothing is known of it");
     for first in 0..7 {
         let batch = sequence(0, first * 2, 2);
-        assert_eq!(producers.judge(&batch, false), SequenceCheck::Append);
+        assert_eq!(producers.judge(&batch), SequenceCheck::Append);
         producers.appended(&batch, Offset(i64::from(first) * 100));
     }
-    assert_eq!(producers.judge(&sequence(0, 4, 2), false), SequenceCheck::Duplicate(Offset(200)));
-    assert_eq!(
-        producers.judge(&sequence(0, 2, 2), false),
-        SequenceCheck::OutOfOrder,
-        "only five are kept"
-    );
-    assert_eq!(producers.judge(&sequence(0, 15, 1), false), SequenceCheck::OutOfOrder);
-    assert_eq!(producers.judge(&sequence(1, 1, 1), false), SequenceCheck::OutOfOrder);
+    assert_eq!(producers.judge(&sequence(0, 4, 2)), SequenceCheck::Duplicate(Offset(200)));
+    assert_eq!(producers.judge(&sequence(0, 2, 2)), SequenceCheck::Gap, "only five are kept");
+    assert_eq!(producers.judge(&sequence(0, 15, 1)), SequenceCheck::Gap);
+    assert_eq!(producers.judge(&sequence(1, 1, 1)), SequenceCheck::Gap);
     let restarted = sequence(1, 0, 1);
-    assert_eq!(producers.judge(&restarted, false), SequenceCheck::Append);
+    assert_eq!(producers.judge(&restarted), SequenceCheck::Append);
     producers.appended(&restarted, Offset(900));
-    assert_eq!(producers.judge(&sequence(0, 14, 1), false), SequenceCheck::Fenced);
+    assert_eq!(producers.judge(&sequence(0, 14, 1)), SequenceCheck::Fenced);
 }
 
 #[test]
@@ -233,20 +225,9 @@ fn sequences_wrap() {
     let batch = sequence(0, i32::MAX - 1, 3);
     assert_eq!(batch.last(), 0);
     producers.appended(&batch, Offset(0));
-    assert_eq!(producers.judge(&sequence(0, 1, 1), false), SequenceCheck::Append);
+    assert_eq!(producers.judge(&sequence(0, 1, 1)), SequenceCheck::Append);
     producers.appended(&sequence(0, i32::MAX, 1), Offset(3));
-    assert_eq!(producers.judge(&sequence(0, 0, 1), false), SequenceCheck::Append);
-}
-
-#[test]
-fn the_first_batch_of_all_begins_a_producers_sequence() {
-    let mut producers = Producers::default();
-    // The producer's first batch is still on its way. If this one were appended, the first could
-    // only be refused.
-    assert_eq!(producers.judge(&sequence(0, 5, 1), true), SequenceCheck::OutOfOrder);
-    assert_eq!(producers.judge(&sequence(0, 0, 5), true), SequenceCheck::Append);
-    producers.appended(&sequence(0, 0, 5), Offset(0));
-    assert_eq!(producers.judge(&sequence(0, 5, 1), false), SequenceCheck::Append);
+    assert_eq!(producers.judge(&sequence(0, 0, 1)), SequenceCheck::Append);
 }
 
 #[test]

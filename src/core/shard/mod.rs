@@ -137,6 +137,7 @@ impl Shard {
                 self.peers.on_opened(connection, now.time);
             }
             Input::ConnectionOpened { connection, host, listener } => {
+                self.apis.produce.gaps.on_connected(connection);
                 self.admission().accept(connection, host, listener, now);
             }
             Input::Secured { connection, peer } => {

@@ -22,7 +22,7 @@ use super::store::Store;
 use super::timers::REPEAT_MS;
 use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
 use hutong_protocol::limits::{
-    EXPECTED_BATCHES_MAX, OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS,
+    OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS,
 };
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
@@ -51,8 +51,6 @@ pub(super) struct Participant {
     open: BTreeMap<i64, Open>,
     /// The total number of partitions in all `Open::written`.
     written: usize,
-    /// The producers and partitions whose batch with sequence 0 was refused for now.
-    expected: BTreeSet<(i64, PartitionKey)>,
     /// The unanswered messages to coordinators, by producer id and request.
     questions: BTreeMap<(i64, Caller), Question>,
     coordinators: BTreeMap<RaftGroupId, CoordinatorTerm>,
@@ -68,9 +66,6 @@ struct Open {
     added: BTreeSet<Part>,
     /// The partitions that have records of this transaction.
     written: BTreeSet<PartitionKey>,
-    /// Whether the producer uses transaction version 2. Then each transaction has its own epoch,
-    /// and its sequence numbers begin at 0.
-    has_own_epoch: bool,
     remind_at: Time,
     /// When the coordinator last admitted the transaction, within this leader's term.
     admitted_at: Option<Time>,
@@ -125,8 +120,7 @@ impl Participant {
     fn insert(&mut self, opened: Opened, now: Time, remind_ms: u32) {
         let (added, written, remind_at) =
             (BTreeSet::new(), BTreeSet::new(), now.after_ms(remind_ms));
-        let open =
-            Open { opened, added, written, has_own_epoch: false, remind_at, admitted_at: None };
+        let open = Open { opened, added, written, remind_at, admitted_at: None };
         self.open.insert(open.opened.producer.id, open);
         self.next_look.get_or_insert(now.after_ms(REPEAT_MS));
     }
@@ -203,13 +197,12 @@ impl Participant {
 impl Leader {
     /// The number of the producer's open transaction and a `Pass` for its batches, if the
     /// transaction is already admitted to these partitions or offsets.
-    pub fn admitted(&mut self, enrolment: &Enrolment<'_>) -> Option<(u64, Pass)> {
-        let open = self.participant.open.get_mut(&enrolment.producer.id)?;
+    pub fn admitted(&self, enrolment: &Enrolment<'_>) -> Option<(u64, Pass)> {
+        let open = self.participant.open.get(&enrolment.producer.id)?;
         if open.opened.producer != enrolment.producer || *open.opened.id != *enrolment.id {
             return None;
         }
-        open.has_own_epoch = enrolment.protocol == Protocol::V2;
-        let is_added = |part| open.has_own_epoch || open.added.contains(part);
+        let is_added = |part| enrolment.protocol == Protocol::V2 || open.added.contains(part);
         let number = open.opened.number;
         enrolment.parts.iter().all(is_added).then(|| (number, Pass::of(number)))
     }
@@ -415,16 +408,11 @@ impl Leader {
         Ok(())
     }
 
-    /// Checks a batch just before it is appended. Returns whether its sequence must begin at 0.
+    /// Checks a batch just before it is appended.
     ///
     /// # Errors
     /// If its transaction has ended, or has too many partitions.
-    pub fn may_write(
-        &self,
-        producer_id: i64,
-        pass: Pass,
-        key: PartitionKey,
-    ) -> Result<bool, Fault> {
+    pub fn may_write(&self, producer_id: i64, pass: Pass, key: PartitionKey) -> Result<(), Fault> {
         let open = self.participant.open.get(&producer_id);
         let open = open.filter(|open| Pass::of(open.opened.number) == pass).ok_or(Fault::Fenced)?;
         let is_first = !open.written.contains(&key);
@@ -433,19 +421,7 @@ impl Leader {
         if is_first && is_full {
             return Err(Fault::TooMany);
         }
-        Ok(is_first
-            && (open.has_own_epoch || self.participant.expected.contains(&(producer_id, key))))
-    }
-
-    /// Notes that a batch with sequence 0 was refused for now, and will be sent again. The
-    /// partition doesn't know the producer yet, so without this note it would accept the second
-    /// batch first.
-    pub(crate) fn expect_first_batch(&mut self, producer_id: i64, key: PartitionKey) {
-        let expected = &mut self.participant.expected;
-        if expected.len() >= EXPECTED_BATCHES_MAX {
-            expected.pop_first();
-        }
-        expected.insert((producer_id, key));
+        Ok(())
     }
 
     /// Notes that a batch was appended. Returns whether it is its transaction's first one in the
@@ -455,7 +431,6 @@ impl Leader {
         let is_first = open.is_some_and(|open| open.written.insert(key));
         if is_first {
             self.participant.written += 1;
-            self.participant.expected.remove(&(producer_id, key));
         }
         is_first
     }

@@ -81,7 +81,7 @@ fn a_leader_that_is_cut_off_sends_nobody_back_to_itself() {
     let refused = Outcome::Error(ErrorCode::NOT_LEADER_OR_FOLLOWER);
     assert_eq!(cluster.produce(leader, "t", -1), Outcome::Nothing);
     cluster.run_ms(2000);
-    assert_eq!(cluster.late_answers(), [refused]);
+    assert_eq!(cluster.late_answers(), [Outcome::Error(ErrorCode::REQUEST_TIMED_OUT)]);
     assert_eq!(cluster.fetched(&waits, 0), Some(refused));
     assert_eq!(cluster.produce(leader, "t", -1), refused);
     assert_eq!(cluster.fetch(leader, "t", 0), refused);

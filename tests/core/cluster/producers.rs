@@ -1,6 +1,7 @@
 //! Tests that silent idempotent producers are forgotten, and that no others are.
 
 use hutong_core::shard::log::checkpoint;
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::Producer;
 use hutong_testkit::{Cluster, Outcome};
 
@@ -35,6 +36,7 @@ fn all_members_forget_a_silent_producer_and_it_may_go_on() {
     }
     (0..3).for_each(|node| assert_eq!(known(&cluster, node), [2], "node {node}"));
     assert_eq!(send(&mut cluster, 2, 3), Outcome::At(4), "a duplicate");
+    assert_eq!(send(&mut cluster, 1, 1), Outcome::Error(ErrorCode::NOT_ENOUGH_REPLICAS));
     assert_eq!(send(&mut cluster, 1, 1), Outcome::At(5));
 }
 

@@ -2,6 +2,7 @@
 //! comes too early and is refused, and the others find the partition open.
 
 use super::*;
+use crate::producers::{Client, SEND_AGAIN};
 use hutong_core::metadata::{Command, MoveChange};
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
@@ -30,13 +31,14 @@ fn assert_order_is_kept(
         let source = cluster.leader_of(MOVED);
         (0..first).for_each(|sequence| _ = send_numbered(cluster, source, sequence).unwrap());
         let node = before(cluster);
-        assert_eq!(send_numbered(cluster, node, first), ELSEWHERE);
+        let client = Client::connect(cluster, node).writing_to(MOVED);
+        assert_eq!(client.send(cluster, first), ELSEWHERE);
         open(cluster);
         for sequence in first + 1..first + 5 {
-            assert_eq!(send_numbered(cluster, node, sequence), ELSEWHERE, "batch {sequence}");
+            assert_eq!(client.send(cluster, sequence), SEND_AGAIN, "batch {sequence}");
         }
         for sequence in first..first + 5 {
-            assert_eq!(send_numbered(cluster, node, sequence), Ok(1 + i64::from(sequence)));
+            assert_eq!(client.send(cluster, sequence), Ok(1 + i64::from(sequence)));
         }
         let skips = send_numbered(cluster, node, first + 6);
         assert_eq!(skips, Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER));
@@ -131,10 +133,10 @@ fn queue_first(
     call
 }
 
-/// The second batch gets the error of the first one. When they come again, both are appended.
+/// The second batch is refused, too. When they come again, both are appended.
 #[track_caller]
-fn assert_second_waits(cluster: &mut Cluster, code: ErrorCode) {
-    assert_eq!(send_numbered(cluster, 0, 1), Err(code));
+fn assert_second_waits(cluster: &mut Cluster) {
+    assert_eq!(send_numbered(cluster, 0, 1), SEND_AGAIN);
     assert_eq!([0, 1].map(|sequence| send_numbered(cluster, 0, sequence)), [Ok(1), Ok(2)]);
 }
 
@@ -146,7 +148,7 @@ fn no_batch_overtakes_one_that_waits_for_the_disk_of_a_source() {
     cluster.until(1000, |cluster| is_fenced(cluster));
     let first = queue_first(&mut cluster, neighbour, 60_000);
     cluster.until(1000, |cluster| cluster.group_of(MOVED) == TARGET);
-    assert_second_waits(&mut cluster, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_second_waits(&mut cluster);
     assert_eq!(produced(&first.answer(&mut cluster)), ELSEWHERE);
 }
 
@@ -156,7 +158,7 @@ fn no_batch_overtakes_one_that_has_timed_out_in_the_queue() {
     let first = queue_first(&mut cluster, neighbour, 100);
     assert_eq!(produced(&first.answer(&mut cluster)), Err(ErrorCode::REQUEST_TIMED_OUT));
     cluster.stall_group(0, None);
-    assert_second_waits(&mut cluster, ErrorCode::REQUEST_TIMED_OUT);
+    assert_second_waits(&mut cluster);
 }
 
 /// Fills the disk, and then the room that the journal has left.
@@ -174,7 +176,7 @@ fn no_batch_overtakes_one_that_has_met_a_full_disk() {
     assert_eq!(send_numbered(&mut cluster, 0, 0), Err(ErrorCode::KAFKA_STORAGE_ERROR));
     cluster.fill_disk(0, false);
     cluster.run_ms(6000);
-    assert_second_waits(&mut cluster, ErrorCode::KAFKA_STORAGE_ERROR);
+    assert_second_waits(&mut cluster);
 }
 
 #[test]
@@ -190,7 +192,7 @@ fn no_batch_overtakes_one_that_has_met_a_full_disk_before_its_transaction_began(
         cluster.fill_disk(0, false);
         cluster.run_ms(6000);
         producer.sequences.insert(MOVED, 1);
-        assert_eq!(producer.try_send(cluster, MOVED, "1"), full, "{protocol:?}");
+        assert_eq!(producer.try_send(cluster, MOVED, "1"), SEND_AGAIN, "{protocol:?}");
         producer.sequences.clear();
         assert_eq!(["0", "1"].map(|value| producer.send(cluster, MOVED, value)), [1, 2]);
     }
@@ -209,5 +211,5 @@ fn no_batch_overtakes_one_that_was_in_the_queue_of_a_deposed_leader() {
     cluster.cut_off(0, false);
     cluster.run_ms(5000);
     cluster.hand_over(MOVED, 0);
-    assert_second_waits(cluster, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_second_waits(cluster);
 }

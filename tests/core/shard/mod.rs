@@ -544,10 +544,12 @@ fn a_later_batch_does_not_take_the_place_of_the_first() {
         "produce 1 acks=2 pid=7 seq=1
          produce 1 acks=2 pid=7 seq=0
          produce 1 acks=2 pid=7 seq=1
+         produce 1 acks=2 pid=8 seq=5
          produce 1 acks=2 pid=8 seq=5",
-        "1: OUT_OF_ORDER_SEQUENCE_NUMBER
+        "1: NOT_ENOUGH_REPLICAS
          1: produced at 0
          1: produced at 1
+         1: NOT_ENOUGH_REPLICAS
          1: produced at 2",
     );
     // If all records were deleted, the state of the producer is gone, and it may continue.
@@ -556,8 +558,9 @@ fn a_later_batch_does_not_take_the_place_of_the_first() {
          written all
          delete 1 before=1
          written all
+         produce 1 acks=2 pid=7 seq=1
          produce 1 acks=2 pid=7 seq=1",
-        "1: produced at 0\n 1: begins at 1\n 1: produced at 1",
+        "1: produced at 0\n 1: begins at 1\n 1: NOT_ENOUGH_REPLICAS\n 1: produced at 1",
     );
     // A producer also doesn't notice if its topic is deleted and created again.
     check("renew\n produce 1 acks=2 pid=7 seq=1", "1: produced at 0");

@@ -2,6 +2,7 @@
 
 use kafka_protocol::messages::ProduceRequest;
 
+use crate::producers::SEND_AGAIN;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_testkit::Cluster;
 use hutong_testkit::transactions::{
@@ -30,9 +31,8 @@ fn the_loss_of_a_first_batch_is_noticed() {
         let cluster = &mut layout.start();
         let mut producer = Producer::start(cluster, Protocol::V2);
         // At first the partition doesn't know the producer. Then it knows an older epoch.
-        for _ in 0..2 {
+        for refused in [SEND_AGAIN, Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)] {
             producer.sequences.insert(FAR, 1);
-            let refused = Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
             assert_eq!(producer.try_send(cluster, FAR, "second"), refused);
             producer.sequences.clear();
             producer.send(cluster, FAR, "first");
@@ -59,13 +59,14 @@ fn batches_keep_their_order_while_the_first_one_waits_for_the_coordinator() {
 }
 
 /// The producer's first batch has failed, and its second one was already on its way.
-fn assert_the_second_batch_waits_for_the_first(cluster: &mut Cluster, producer: &mut Producer) {
+fn assert_the_second_batch_waits_for_the_first(
+    cluster: &mut Cluster,
+    producer: &mut Producer,
+    refusal: ErrorCode,
+) {
     let mut ahead = producer.clone();
     *ahead.sequences.entry(FAR).or_default() += 1;
-    assert_eq!(
-        ahead.try_send(cluster, FAR, "second"),
-        Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
-    );
+    assert_eq!(ahead.try_send(cluster, FAR, "second"), Err(refusal));
     producer.send(cluster, FAR, "first");
     producer.send(cluster, FAR, "second");
     producer.commit(cluster);
@@ -81,13 +82,11 @@ fn no_batch_overtakes_one_that_has_waited_for_the_coordinator_in_vain() {
         cluster.mute(COORDINATOR);
         assert_eq!(producer.try_send(cluster, FAR, "first"), Err(ErrorCode::NOT_ENOUGH_REPLICAS));
         cluster.unmute(COORDINATOR);
-        // The batches that may have been under way get the same error, so that no client aborts.
-        for sequence in 1..5 {
-            let mut ahead = producer.clone();
-            ahead.sequences.insert(FAR, sequence);
-            assert_eq!(ahead.try_send(cluster, FAR, "later"), Err(ErrorCode::NOT_ENOUGH_REPLICAS));
-        }
-        assert_the_second_batch_waits_for_the_first(cluster, &mut producer);
+        assert_the_second_batch_waits_for_the_first(
+            cluster,
+            &mut producer,
+            ErrorCode::NOT_ENOUGH_REPLICAS,
+        );
     });
 }
 
@@ -102,7 +101,11 @@ fn no_batch_overtakes_one_that_a_change_of_leader_has_truncated() {
     cluster.elect();
     cluster.cut_off(0, false);
     cluster.until(20_000, |cluster| cluster.leads(0));
-    assert_the_second_batch_waits_for_the_first(cluster, &mut producer);
+    assert_the_second_batch_waits_for_the_first(
+        cluster,
+        &mut producer,
+        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+    );
 }
 
 #[test]

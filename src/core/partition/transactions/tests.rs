@@ -211,7 +211,6 @@ fn only_producers_without_an_open_transaction_make_room() {
         let at = if id <= limit { send(&mut partition, id, 1) } else { grow(&mut partition, 1) };
         partition.remember(&batch(id), at);
     }
-    let is_unknown =
-        |id: &i64| partition.producers.judge(&batch(*id), false) == SequenceCheck::Append;
+    let is_unknown = |id: &i64| partition.producers.judge(&batch(*id)) == SequenceCheck::Append;
     assert_eq!(Vec::from_iter((0..2 * limit + 2).filter(is_unknown)), [limit + 1]);
 }

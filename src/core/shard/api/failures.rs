@@ -9,21 +9,19 @@ impl ApiWork<'_> {
     /// Fails all requests that wait for a group, so that their clients ask another leader.
     pub(crate) fn fail_waiting(&mut self, index: GroupIndex) {
         let group = self.groups.at_mut(index);
-        // The request queue is emptied, too. Its requests must not wait until this node leads
-        // again.
-        let mut failed = Vec::new();
-        group.log.pending.fail_all(|response| failed.push(response.answer));
-        let (catalog, outcome) = (&self.cluster.control.catalog, ProduceOutcome::Elsewhere);
-        let queued =
-            self.apis
-                .produce
-                .refused
-                .take_from(&mut group.log.queue, catalog, outcome, |_, _| true);
-        failed.extend(queued.into_iter().map(|batch| batch.answer));
+        let mut appended = Vec::new();
+        group.log.pending.fail_all(|response| appended.push(response.answer));
+        // The queued requests must not wait until this node leads again.
+        let queued = group.log.queue.take_if(|_| true);
         let control = std::mem::take(&mut group.log.control);
         let mut produce = self.produce();
-        for answer in failed {
-            produce.answer(answer, outcome);
+        // The next leader may still commit these batches. To a client, NOT_LEADER_OR_FOLLOWER would
+        // mean that they can never appear.
+        for answer in appended {
+            produce.answer(answer, ProduceOutcome::Deposed);
+        }
+        for batch in queued {
+            produce.answer(batch.answer, ProduceOutcome::Elsewhere);
         }
         for item in control {
             self.lose(item);

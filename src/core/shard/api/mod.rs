@@ -2,9 +2,8 @@
 //! change all other owners but the control plane.
 //!
 //! - `produce/`: `mod` checks produce requests, and `answers` writes the responses
-//! - `produce/deleted_topics`: helps producers that continue to write after their topic was deleted
-//!   and created again
 //! - `produce/transactional`: checks that a batch belongs to an open transaction
+//! - `duplicates`: compares a repeated batch with the stored one
 //! - `producer_ids`: ids for idempotent and transactional producers
 //! - `transactions/coordinator`: InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn and EndTxn
 //! - `transactions/enrol`: makes a request with records or offsets wait until its Raft groups have
@@ -47,7 +46,7 @@
 //! - `backups`: the requests of backups
 //! - `failures`: fails the requests that wait for a group which this node no longer leads
 //! - `cache_readers`: tells the journal cache where the readers are
-//! - `work`: what `schemas`, `backups` and `failures` borrow of the shard
+//! - `work`: what `schemas`, `backups`, `duplicates` and `failures` borrow of the shard
 
 use std::collections::VecDeque;
 
@@ -74,6 +73,7 @@ pub mod admin;
 mod backups;
 pub(crate) mod cache_readers;
 pub mod consumer_groups;
+mod duplicates;
 mod failures;
 pub mod fetch;
 pub(crate) mod moving;

@@ -15,7 +15,8 @@ use crate::shard::replication::groups::RaftGroups;
 use crate::shard::storage::Storage;
 use crate::shard::storage::work::StorageWork;
 
-/// The parts of the shard that the schema registry, backups and failed requests need.
+/// The parts of the shard that the schema registry, backups, repeated batches and failed requests
+/// need.
 pub(crate) struct ApiWork<'a> {
     pub config: &'a ShardConfig,
     pub state: State,

@@ -5,8 +5,8 @@
 //! -> apply. This file keeps the order; `append` turns the queue into entries.
 //!
 //! - `request_queue`: checked batches that wait to be appended
-//! - `refused_batches`: refused batches that their producers will send again, and that no later
-//!   batch may overtake
+//! - `gaps`: decides about a batch that skips sequence numbers of its producer
+//! - `duplicates`: a batch that repeats sequence numbers, on its way to the comparison
 //! - `restored_ends`: the gaps in producers' sequences that a restore from the trash explains
 //! - `append/`: turns the queue into entries. `control` adds control items, `transactions` the
 //!   transaction markers, `own` the broker's own batches, `mirror` and `moves` copied ranges, and
@@ -75,8 +75,10 @@ mod cache;
 pub mod checkpoint;
 pub mod clocks;
 pub mod disk_space;
+pub mod duplicates;
 pub mod entry;
 pub mod erasures;
+pub mod gaps;
 pub mod in_progress;
 pub mod moves;
 pub mod outcome;
@@ -84,7 +86,6 @@ pub mod packed;
 pub mod partitions;
 pub mod pending_responses;
 pub mod read_barrier;
-pub mod refused_batches;
 pub mod replay;
 pub mod request_queue;
 mod restored_ends;

@@ -12,13 +12,16 @@ pub enum ProduceOutcome {
     /// The deadline passed before the acknowledgement level was reached. The batch may still become
     /// durable.
     TimedOut,
+    /// The leader has lost its role after it appended the batch. The batch may still become
+    /// durable.
+    Deposed,
     /// The disk is full.
     NoSpace,
     /// The partition was deleted while the batch waited.
     UnknownPartition,
     OutOfOrder,
     Fenced,
-    /// Another shard leads the partition.
+    /// Another shard leads the partition, and the batch wasn't appended.
     Elsewhere,
     BadBatch(BatchError),
     /// The batch must first be checked against schemas. This outcome is internal, and is never sent
@@ -38,7 +41,9 @@ impl ProduceOutcome {
         match self {
             ProduceOutcome::Appended(_) => ErrorCode::NONE,
             ProduceOutcome::Mismatch { .. } => ErrorCode::INVALID_RECORD,
-            ProduceOutcome::TimedOut | ProduceOutcome::Unchecked => ErrorCode::REQUEST_TIMED_OUT,
+            ProduceOutcome::TimedOut | ProduceOutcome::Deposed | ProduceOutcome::Unchecked => {
+                ErrorCode::REQUEST_TIMED_OUT
+            }
             ProduceOutcome::NoSpace => ErrorCode::KAFKA_STORAGE_ERROR,
             ProduceOutcome::UnknownPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             ProduceOutcome::OutOfOrder => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,

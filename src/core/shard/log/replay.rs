@@ -132,13 +132,7 @@ fn records(
             edges.push(Edge { partition: run.partition, producer_id, offset, end });
         }
         // A transaction marker has no sequence number.
-        if batch.producer_id >= 0 && !batch.is_control() {
-            let sequence = Sequence {
-                producer_id: batch.producer_id,
-                epoch: batch.producer_epoch,
-                first: batch.base_sequence,
-                count: batch.record_count,
-            };
+        if let Some(sequence) = Sequence::of(&batch).filter(|_| !batch.is_control()) {
             partition.remember(&sequence, Offset(batch.base_offset));
         }
     }

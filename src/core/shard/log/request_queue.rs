@@ -10,10 +10,11 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::log::duplicates::Duplicate;
 use crate::shard::log::partitions::PartitionSlot;
 use crate::transactions::Pass;
 use hutong_protocol::model::ack_level::AckLevel;
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::{ConnectionId, PartitionKey};
 use hutong_protocol::model::time::Time;
 
 /// A record batch that waits to be appended.
@@ -32,9 +33,7 @@ pub struct QueuedBatch {
     pub place: BatchPlace,
     /// Whether the topic uses the append time as the records' timestamp.
     pub append_time: bool,
-    /// Whether the topic has replaced a deleted one, so that its producers may continue with their
-    /// old sequence numbers.
-    pub goes_on: bool,
+    pub order: BatchOrder,
     /// For a transactional batch: the transaction for which it was accepted. That transaction may
     /// end while the batch waits.
     pub pass: Option<Pass>,
@@ -45,6 +44,18 @@ pub struct QueuedBatch {
     pub queued_at: Time,
     pub deadline: Time,
     pub answer: ProduceAnswer,
+}
+
+/// What a batch's arrival has shown of its producer's earlier batches for the partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BatchOrder {
+    /// An earlier batch may have been refused, and may come again.
+    Unknown,
+    /// All earlier batches on the connection have succeeded. But one may still be on its way to
+    /// another broker.
+    AfterSuccesses,
+    /// The producer has no earlier batch that it could send again.
+    Oldest,
 }
 
 /// Where a batch's bytes are. It is only valid for the queue that returned it.
@@ -64,9 +75,23 @@ pub enum ProduceAnswer {
     /// A request that has only this batch.
     Single(SingleProduce),
     /// A request with several batches. `part` is the number of this one.
-    Multi { request: usize, part: usize },
+    Multi { request: usize, part: usize, connection: ConnectionId },
     /// The schema registry's request with this number.
     Registry(u64),
+    /// A repeated batch, which must be compared with the stored one before it is acknowledged.
+    Duplicate(Box<Duplicate>),
+}
+
+impl ProduceAnswer {
+    /// The connection that gets the outcome, if any does.
+    pub(crate) fn connection(&self) -> Option<ConnectionId> {
+        match self {
+            ProduceAnswer::None | ProduceAnswer::Registry(_) => None,
+            ProduceAnswer::Single(single) => Some(single.request_id.connection),
+            ProduceAnswer::Multi { connection, .. } => Some(*connection),
+            ProduceAnswer::Duplicate(duplicate) => duplicate.answer.connection(),
+        }
+    }
 }
 
 /// The data for the response to a request with one batch.
@@ -183,25 +208,16 @@ impl RequestQueue {
         }
     }
 
-    /// Removes and returns the batches for which `leaves` is true. It is called with each batch and
-    /// its bytes.
+    /// Removes and returns the batches for which `leaves` is true.
     #[cold]
-    pub(crate) fn take_if(
-        &mut self,
-        mut leaves: impl FnMut(&QueuedBatch, &[u8]) -> bool,
-    ) -> Vec<QueuedBatch> {
-        let (mut batches, mut taken) = (std::mem::take(&mut self.batches), Vec::new());
-        batches.retain(|batch| {
-            let is_taken = leaves(batch, self.bytes_of(batch));
-            taken.extend(is_taken.then(|| batch.clone()));
-            !is_taken
-        });
-        self.batches = batches;
+    pub(crate) fn take_if(&mut self, leaves: impl FnMut(&QueuedBatch) -> bool) -> Vec<QueuedBatch> {
+        let (taken, kept): (VecDeque<_>, _) = self.batches.drain(..).partition(leaves);
+        self.batches = kept;
         self.bytes = self.sizes().sum();
         self.let_go();
         let deadlines = self.batches.iter().map(|batch| batch.deadline);
         self.earliest_deadline = deadlines.min().unwrap_or(Time::NEVER);
-        taken
+        taken.into()
     }
 
     /// When the next batch expires. It may be a little early, but never late.
@@ -269,7 +285,7 @@ mod tests {
                 epoch_base: 0,
                 place,
                 append_time: false,
-                goes_on: false,
+                order: BatchOrder::Unknown,
                 pass: None,
                 is_mirrored: false,
                 ack_level: AckLevel::Received,
@@ -278,12 +294,12 @@ mod tests {
                 answer: ProduceAnswer::None,
             });
         }
-        assert_eq!(queue.take_if(|batch, _| batch.deadline <= Time(1)).len(), 3);
+        assert_eq!(queue.take_if(|batch| batch.deadline <= Time(1)).len(), 3);
         assert_eq!((queue.bytes(), queue.bytes_of(queue.get(0))), (3, &b"b"[..]));
         queue.pop();
         assert_eq!(queue.bytes_of(queue.get(0)), b"e");
         assert_eq!(reads.each_ref().map(Bytes::is_unique), [true, true, false]);
-        assert_eq!(queue.take_if(|_, _| true).len(), 2);
+        assert_eq!(queue.take_if(|_| true).len(), 2);
         assert!(reads[2].is_unique() && !queue.hurries());
         assert_eq!((queue.bytes(), queue.next_deadline()), (0, None));
     }

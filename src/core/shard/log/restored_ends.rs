@@ -9,7 +9,6 @@ use rustc_hash::FxHashMap;
 
 use crate::metadata::Catalog;
 use crate::partition::Partition;
-use crate::partition::producers::Sequence;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
@@ -27,14 +26,11 @@ impl RestoredEnds {
         };
     }
 
-    /// Whether a batch may be appended although it doesn't follow its producer's last one.
-    #[cold]
-    #[inline(never)]
-    pub fn allows_gap(&self, partition: &Partition, batch: Sequence, catalog: &Catalog) -> bool {
+    /// Whether a producer whose last batch is at the offset `last` may skip sequence numbers.
+    pub fn allows_gap(&self, partition: &Partition, last: Offset, catalog: &Catalog) -> bool {
         let Some((topic, number)) = catalog.stored_partition(partition.key) else { return false };
         let comeback = catalog.trash().comeback(&topic.id);
         let Some(comeback) = comeback.filter(|it| !it.foreign.is_empty()) else { return false };
-        let Some(last) = partition.producers.jumps_from(&batch) else { return partition.is_new() };
         match self.0.get(&partition.key) {
             Some(end) => last < *end,
             // The shard has restarted since the restore, so it only knows the Raft term in which

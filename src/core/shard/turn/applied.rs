@@ -30,7 +30,6 @@ impl Shard {
                     self.apis.shares.on_committed(partition);
                 }
                 LogEvent::Command { command, request_id } => {
-                    self.apis.produce.deleted_topics.note(&command, &self.cluster.control.catalog);
                     let (groups, outputs) = (&mut self.groups, &mut self.outputs);
                     self.cluster.control.committed(
                         *command,
@@ -165,7 +164,7 @@ impl Shard {
             let group = self.groups.get(topic.partitions[number as usize].group)?;
             Some(group.log.partitions.by_key(key)?.log_end())
         });
-        self.apis.produce.refused.restored.note(key, end);
+        self.apis.produce.gaps.restored.note(key, end);
         if matches!(self.cluster.control.catalog.live_partition(key), Some((_, 0))) {
             self.coordination(now).assign_restored(key);
         }

@@ -71,10 +71,17 @@ impl Shard {
         let group = self.groups.at_mut(index);
         let mut refused = Vec::new();
         let catalog = &self.cluster.control.catalog;
-        let (workspace, remembered) = (&mut self.workspace, &mut self.apis.produce.refused);
-        append::append(&mut group.log, workspace, remembered, catalog, now, |batch, outcome| {
-            refused.push((batch.answer, outcome));
-        });
+        let gaps = &mut self.apis.produce.gaps;
+        append::append(
+            &mut group.log,
+            &mut self.workspace,
+            gaps,
+            catalog,
+            now,
+            |batch, outcome| {
+                refused.push((batch.answer, outcome));
+            },
+        );
         let mut produce = self.produce();
         for (answer, outcome) in refused {
             produce.answer(answer, outcome);

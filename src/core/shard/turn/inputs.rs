@@ -117,9 +117,6 @@ impl Shard {
     }
 
     pub(super) fn on_message(&mut self, from: ShardId, message: ShardMessage, now: Now) {
-        if let ShardMessage::Applied { command, .. } = &message {
-            self.apis.produce.deleted_topics.note(command, &self.cluster.control.catalog);
-        }
         match message {
             ShardMessage::Leads { group, leader } => {
                 self.cluster.view.learn(group, leader);

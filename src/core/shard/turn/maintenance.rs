@@ -23,8 +23,10 @@ impl Shard {
         self.apis.producer_ids.expire(now.time, &mut self.clients.connections);
         if self.apis.produce.has_waiters {
             self.poll_mirror_trims(now);
-            self.apis.produce.has_waiters =
-                self.api_work().poll_schemas(now) || self.apis.produce.has_mirror_trims();
+            let has_duplicates = self.api_work().poll_duplicates(now.time);
+            self.apis.produce.has_waiters = self.api_work().poll_schemas(now)
+                || has_duplicates
+                || self.apis.produce.has_mirror_trims();
         }
         if self.cluster.level.next_deadline().is_some() {
             self.upgrade().expire_rise(now.time);
@@ -50,12 +52,7 @@ impl Shard {
             // Batches rarely expire in the queue, since it drains in every turn unless the disk
             // hangs.
             if group.log.queue.next_deadline().is_some_and(|due| due <= now.time) {
-                let queued = self.apis.produce.refused.take_from(
-                    &mut group.log.queue,
-                    &self.cluster.control.catalog,
-                    ProduceOutcome::TimedOut,
-                    |batch, _| batch.deadline <= now.time,
-                );
+                let queued = group.log.queue.take_if(|batch| batch.deadline <= now.time);
                 expired.extend(queued.into_iter().map(|batch| batch.answer));
             }
             group.log.metrics.expired += expired.len() as u64;
@@ -93,6 +90,7 @@ impl Shard {
             self.storage_work().read_clock(now);
         }
         self.upgrade().remind_of_level();
+        self.apis.produce.gaps.expire(now.time);
         // The queues of deleted share groups must be cleaned up, even if no share group is left.
         self.apis.shares.is_used |=
             self.groups.iter().any(|group| !group.log.stores.queues.is_empty());

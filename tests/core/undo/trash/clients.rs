@@ -13,6 +13,7 @@ use hutong_testkit::{Cluster, Outcome};
 
 use super::{create, delete, put, put_as, replace, restore};
 use crate::moves::relocate;
+use crate::producers::SEND_AGAIN;
 
 const T: Partition = ("t", 0);
 const OUT_OF_ORDER: Result<i64, ErrorCode> = Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
@@ -94,12 +95,16 @@ fn an_idempotent_producer_jumps_once_over_what_it_has_sent_to_the_replaced_topic
         assert_eq!([0, 1].map(|sequence| send(cluster, 0, sequence)), [Ok(0), Ok(1)]);
         let id = delete(cluster, "t");
         create(cluster, "t", &[]);
-        assert_eq!([2, 3].map(|sequence| send(cluster, 0, sequence)), [Ok(0), Ok(1)]);
+        assert_eq!(
+            [2, 2, 3].map(|sequence| send(cluster, 0, sequence)),
+            [SEND_AGAIN, Ok(0), Ok(1)]
+        );
         assert_eq!(replace(cluster, id, "t", "t.replaced"), ErrorCode::NONE);
         if restarts {
             cluster.restart_all();
         }
         assert_eq!(send(cluster, 0, 1), Ok(1), "a repeated batch is still known");
+        assert_eq!(send(cluster, epoch, 4), SEND_AGAIN);
         assert_eq!(send(cluster, epoch, 4), Ok(2));
         assert_eq!(send(cluster, epoch, 6), OUT_OF_ORDER);
         assert_eq!(send(cluster, epoch, 5), Ok(3));

@@ -1,6 +1,6 @@
-//! The broker's own reads, for queues and for moves. Each is a job with one partition, so it shares
-//! the caches, the disk reads and the repairs of fetches. It never waits for records, and answers
-//! no client.
+//! The broker's own reads, such as for queues and moves. Each is a job with one partition, so it
+//! shares the caches, the disk reads and the repairs of fetches. It never waits for records, and
+//! answers no client.
 
 use std::hash::BuildHasher;
 use std::ops::Range;
@@ -36,6 +36,8 @@ pub(crate) enum ReadFor {
     Move(PartitionKey),
     /// The schema registry's request with this number.
     Schemas(u64),
+    /// The comparison with this number, of a repeated batch with the stored one.
+    Duplicate(u64),
 }
 
 /// A client that takes records from a queue.
@@ -57,7 +59,11 @@ impl ReadFor {
     pub(super) fn connection(self) -> Option<ConnectionId> {
         match self {
             ReadFor::Call(_, worker) => Some(worker.connection),
-            ReadFor::Letters(..) | ReadFor::Survey | ReadFor::Move(_) | ReadFor::Schemas(_) => None,
+            ReadFor::Letters(..)
+            | ReadFor::Survey
+            | ReadFor::Move(_)
+            | ReadFor::Schemas(_)
+            | ReadFor::Duplicate(_) => None,
         }
     }
 }
@@ -148,8 +154,9 @@ impl Fetches {
 
     /// Takes the results of the queues' reads that had to wait for the disk or the bucket.
     pub(crate) fn take_found(&mut self) -> Vec<(ReadFor, Result<Found, ErrorCode>)> {
-        let is_of_queues =
-            |reader: &ReadFor| !matches!(reader, ReadFor::Move(_) | ReadFor::Schemas(_));
+        let is_of_queues = |reader: &ReadFor| {
+            matches!(reader, ReadFor::Call(..) | ReadFor::Letters(..) | ReadFor::Survey)
+        };
         self.found.extract_if(.., |(reader, _)| is_of_queues(reader)).collect()
     }
 
@@ -158,6 +165,15 @@ impl Fetches {
     pub(crate) fn take_found_for_schemas(&mut self) -> Vec<(u64, Result<Found, ErrorCode>)> {
         self.take_found_of(|reader| match reader {
             ReadFor::Schemas(number) => Some(number),
+            _ => None,
+        })
+    }
+
+    /// Takes the results of the reads for repeated batches that had to wait, with the numbers of
+    /// their comparisons.
+    pub(crate) fn take_found_for_duplicates(&mut self) -> Vec<(u64, Result<Found, ErrorCode>)> {
+        self.take_found_of(|reader| match reader {
+            ReadFor::Duplicate(number) => Some(number),
             _ => None,
         })
     }

@@ -156,7 +156,12 @@ impl KnownReaders {
             }
             Purpose::Broker(ReadFor::Call(_, worker)) => (Reader::Queue(worker.group_hash), false),
             Purpose::Broker(ReadFor::Move(copy)) => (Reader::Move(*copy), true),
-            Purpose::Broker(ReadFor::Letters(..) | ReadFor::Survey | ReadFor::Schemas(_))
+            Purpose::Broker(
+                ReadFor::Letters(..)
+                | ReadFor::Survey
+                | ReadFor::Schemas(_)
+                | ReadFor::Duplicate(_),
+            )
             | Purpose::ListOffsets(_) => {
                 return;
             }

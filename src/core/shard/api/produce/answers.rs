@@ -197,6 +197,10 @@ fn message(outcome: &ProduceOutcome) -> Option<Cow<'static, str>> {
         ProduceOutcome::TimedOut => Some(Cow::Borrowed(
             "the level asked for was not reached in time; the records may still become durable",
         )),
+        ProduceOutcome::Deposed => Some(Cow::Borrowed(
+            "the leader has changed while the records were replicated; they may still become \
+             durable",
+        )),
         ProduceOutcome::NoSpace => Some(Cow::Borrowed("the broker's disk is full")),
         ProduceOutcome::BadBatch(error) => Some(Cow::Owned(error.to_string())),
         ProduceOutcome::Refused(_, message) => Some(Cow::Borrowed(message)),

@@ -1,13 +1,11 @@
 //! The checks of a batch before it is queued: its topic, its leader, its client's rights, and its
 //! records.
 
-use std::ops::Range;
-
 use super::{Produce, held, mirror, transactional};
 use crate::metadata::{Catalog, PartitionPlacement, Topic, TopicConfig};
-use crate::partition::Partition;
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::request_queue::BatchOrder;
 use crate::shard::replication::groups::GroupIndex;
 use crate::transactions::Pass;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -29,7 +27,7 @@ pub(super) struct Checked {
     pub append_time: bool,
     /// The largest timestamp of the batch's records, if its header has a different one.
     pub max_timestamp: Option<i64>,
-    pub goes_on: bool,
+    pub order: BatchOrder,
     pub pass: Option<Pass>,
     pub is_mirrored: bool,
 }
@@ -51,7 +49,7 @@ impl Checked {
             ack_level: AckLevel::Durable,
             append_time: false,
             max_timestamp: None,
-            goes_on: false,
+            order: BatchOrder::Unknown,
             pass: None,
             is_mirrored: false,
         }
@@ -94,16 +92,10 @@ impl<'a> Produce<'a> {
         let number = usize::try_from(partition.partition);
         let placement = number.ok().and_then(|number| topic.partitions.get(number));
         let placement = placement.ok_or(ProduceOutcome::UnknownPartition)?;
-        let Some(group) = self.groups.index(placement.group) else {
-            self.note_misdirected(placement, frame, partition.records.clone());
-            return Err(ProduceOutcome::Elsewhere);
-        };
+        let group = self.groups.index(placement.group).ok_or(ProduceOutcome::Elsewhere)?;
         let leads = self.groups.at(group).log.is_serving();
         let slot = self.groups.at(group).log.partitions.slot(placement.key);
-        let Some(slot) = slot.filter(|_| leads) else {
-            self.note_misdirected(placement, frame, partition.records.clone());
-            return Err(ProduceOutcome::Elsewhere);
-        };
+        let slot = slot.filter(|_| leads).ok_or(ProduceOutcome::Elsewhere)?;
         let config = &topic.config;
         if MIRROR && !config.is_mirror {
             return Err(mirror::IS_OPEN);
@@ -140,28 +132,8 @@ impl<'a> Produce<'a> {
             false if batch.is_transactional() => return Err(transactional::MISMATCH),
             false => (ack_level, None),
         };
-        let goes_on = batch.base_sequence > 0
-            && !self.state.deleted_topics.is_empty()
-            && self.groups.at(group).log.partitions.get(slot).is_some_and(Partition::is_new)
-            && self.state.deleted_topics.has(&topic.name);
         let place = Checked::at(group, slot, placement);
-        Ok((topic, Checked { ack_level, append_time, max_timestamp, goes_on, pass, ..place }))
-    }
-
-    /// Remembers that a batch was refused because this shard doesn't lead its partition. An
-    /// election or a move may bring the partition here before the producer's next batch, which must
-    /// not overtake the refused one.
-    #[cold]
-    #[inline(never)]
-    fn note_misdirected(
-        &mut self,
-        placement: &PartitionPlacement,
-        frame: &[u8],
-        records: Option<Range<usize>>,
-    ) {
-        if let Some(batch) = records.and_then(|at| BatchHeader::read(&frame[at])) {
-            self.state.refused.note(placement.first_key, &batch, ProduceOutcome::Elsewhere);
-        }
+        Ok((topic, Checked { ack_level, append_time, max_timestamp, pass, ..place }))
     }
 
     #[inline(always)]

@@ -12,19 +12,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::checks::find_topic;
+use super::checks::{Checked, find_topic};
 use super::{Produce, Wanted, mirror};
 use crate::metadata::Topic;
-use crate::shard::api::fetch::place;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::boundary::schemas::{SchemaOutput, UncheckedBatch, Verdict};
 use crate::shard::log::outcome::ProduceOutcome::{self, Refused};
-use crate::shard::log::request_queue::ProduceAnswer;
+use crate::shard::log::request_queue::{BatchOrder, ProduceAnswer};
 use crate::transactions::Fault;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::produce::{ProducePartition, ProduceRequest};
-use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Now, Time};
@@ -85,6 +83,7 @@ pub(super) struct Origin {
 struct HeldBatch {
     /// The batch's index in its request.
     part: usize,
+    order: BatchOrder,
     unchecked: UncheckedBatch,
 }
 
@@ -127,11 +126,12 @@ impl Produce<'_> {
         request: &ProduceRequest<'_>,
         part: usize,
         partition: &ProducePartition<'_>,
+        order: BatchOrder,
     ) {
         let topic = self.topic_of(request, partition).expect("it has asked for the check");
         let bytes = origin.frame.slice(partition.records.clone().unwrap_or_default());
         let unchecked = UncheckedBatch { bytes, checks: topic.config.schemas.checks(&topic.name) };
-        let batch = HeldBatch { part, unchecked };
+        let batch = HeldBatch { part, order, unchecked };
         self.state.has_waiters = true;
         self.connections.hold(origin.holder());
         let new = &mut self.state.held.new;
@@ -251,7 +251,7 @@ impl Produce<'_> {
             // ignored.
             _ if checks.is_none() => {}
             _ if checks.as_ref() != Some(&batch.unchecked.checks) => {
-                self.hold(origin, request, batch.part, partition);
+                self.hold(origin, request, batch.part, partition, batch.order);
                 return Ok(());
             }
             Verdict::Passed => {}
@@ -263,10 +263,7 @@ impl Produce<'_> {
                 return Err(ProduceOutcome::Mismatch { index });
             }
             Verdict::Unreadable(error) => return Err(ProduceOutcome::BadBatch(error)),
-            Verdict::Unknown => {
-                self.note_refused(request, partition, batch, UNKNOWN_SCHEMA);
-                return Err(UNKNOWN_SCHEMA);
-            }
+            Verdict::Unknown => return Err(UNKNOWN_SCHEMA),
         }
         let check = match (request.transactional, request.by_id) {
             (false, false) => Self::check::<false, false, false, true>,
@@ -281,39 +278,23 @@ impl Produce<'_> {
         let answer = slot.map_or(ProduceAnswer::None, |request| ProduceAnswer::Multi {
             request,
             part: batch.part,
+            connection: id.connection,
         });
+        let checked = Checked { order: batch.order, ..checked };
         self.enqueue(now.time, *wanted, frame, records, checked, answer);
         Ok(())
     }
 
     /// Refuses all held batches of a request with an error after which producers retry.
     fn refuse_held(&mut self, held: &HeldRequest, outcome: ProduceOutcome) {
-        let (request, partitions) = parts_of(&held.origin);
         self.connections.release(held.origin.holder());
         for batch in &held.batches {
-            self.note_refused(&request, &partitions[batch.part], batch, outcome);
             self.fail_held(&held.origin, batch.part, outcome);
         }
     }
 
-    /// Keeps the producer's next batches from overtaking one that it will send again.
-    fn note_refused(
-        &mut self,
-        request: &ProduceRequest<'_>,
-        partition: &ProducePartition<'_>,
-        batch: &HeldBatch,
-        outcome: ProduceOutcome,
-    ) {
-        if let Some(topic) = self.topic_of(request, partition)
-            && let Some(placement) = place(topic, partition.partition)
-            && let Some(header) = BatchHeader::read(&batch.unchecked.bytes)
-        {
-            self.state.refused.note(placement.first_key, &header, outcome);
-        }
-    }
-
     fn fail_held(&mut self, origin: &Origin, part: usize, outcome: ProduceOutcome) {
-        self.count_failure(&outcome);
+        self.note_failure(Some(origin.request_context.connection()), &outcome);
         match origin.slot {
             Some(slot) => self.complete_part(slot, part, outcome),
             // No response could have the error, so the connection is closed, as Kafka does.

@@ -37,8 +37,8 @@ impl Produce<'_> {
     ) -> Result<Taken, DecodeError> {
         let request = ProduceRequest::decode(&header, frame)?;
         match request.by_id {
-            true => self.multi::<false, true, true>(now, id, header, &request, frame)?,
-            false => self.multi::<false, false, true>(now, id, header, &request, frame)?,
+            true => self.multi::<false, true, true>(now, id, header, &request, frame, None)?,
+            false => self.multi::<false, false, true>(now, id, header, &request, frame, None)?,
         }
         Ok(Taken::Done)
     }

@@ -9,7 +9,7 @@
 //! - `mirror_trims`: a mirror's deletions, which wait until the catalog is known to be current
 //! - `held`: batches that wait while their records are checked against schemas
 //! - `registry`: the batches of the schema registry
-//! - `deleted_topics`: producers that go on in a topic that has replaced a deleted one
+//! - `order`: whether a batch is the oldest one that its producer has
 //! - `answers`: encodes the responses
 
 use std::collections::BTreeMap;
@@ -20,11 +20,11 @@ use bytes::Bytes;
 use slab::Slab;
 
 use crate::metadata::{Catalog, Topic};
+use crate::shard::api::duplicates::Duplicates;
 use crate::shard::api::produce::answers::{
     LastTemplate, Leaders, encode_appended, encode_multi, encode_outcome, encode_refusal,
 };
 use crate::shard::api::produce::checks::Checked;
-use crate::shard::api::produce::deleted_topics::DeletedTopics;
 use crate::shard::api::produce::held::{HeldRequests, Origin};
 use crate::shard::api::produce::mirror_trims::MirrorTrim;
 use crate::shard::api::transactions::Refusals;
@@ -32,9 +32,11 @@ use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::connections::{Connections, Direction};
 use crate::shard::cluster::view::ClusterView;
+use crate::shard::log::gaps::Gaps;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
-use crate::shard::log::refused_batches::RefusedBatches;
-use crate::shard::log::request_queue::{Backlog, ProduceAnswer, QueuedBatch, SingleProduce};
+use crate::shard::log::request_queue::{
+    Backlog, BatchOrder, ProduceAnswer, QueuedBatch, SingleProduce,
+};
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::api::PRODUCE_INDEX;
 use hutong_protocol::kafka::decode_error::DecodeError;
@@ -46,15 +48,15 @@ use hutong_protocol::kafka::produce::{
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
 use hutong_protocol::model::ack_level::AckLevel;
-use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::ids::{ConnectionId, TopicId};
 use hutong_protocol::model::time::{Now, Time};
 
 pub mod answers;
 pub(crate) mod checks;
-pub mod deleted_topics;
 mod held;
 mod mirror;
 mod mirror_trims;
+mod order;
 mod registry;
 mod transactional;
 
@@ -78,16 +80,16 @@ pub struct ProduceState {
     template: LastTemplate,
     /// The index in the catalog of the last batch's topic.
     last_topic: u32,
-    pub(crate) deleted_topics: DeletedTopics,
-    pub(crate) refused: RefusedBatches,
+    pub(crate) gaps: Gaps,
+    pub(crate) duplicates: Duplicates,
     /// The deletions that mirrors have asked for, which wait until the catalog is known to be
     /// current.
     mirror_trims: Vec<MirrorTrim>,
     pub(crate) held: HeldRequests,
     /// The outcomes of the schema registry's batches, by the numbers of its requests.
     pub(crate) registry_outcomes: Vec<(u64, ProduceOutcome)>,
-    /// Whether there is work for `mirror_trims`, for `held` or for the schema registry. With this
-    /// flag, a turn without such work needs one check instead of three.
+    /// Whether there is work for `mirror_trims`, `held`, `duplicates` or the schema registry. With
+    /// this flag, a turn without such work needs one check instead of four.
     pub(crate) has_waiters: bool,
     /// How many bytes were decompressed in this turn to count records.
     pub(crate) decompressed_bytes: u64,
@@ -206,11 +208,13 @@ impl<'a> Produce<'a> {
                 header,
                 request,
                 &read.slice(frame_at),
+                None,
             );
         };
         let wanted = Wanted { acks: request.acks, wait_ms: request.wait_ms() };
         let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
         let clock = now.wallclock;
+        let order = self.order_of(request_id, &header, frame, &only);
         let checked = self.check::<TRANSACTIONAL, BY_ID, false, false>(
             clock,
             &header,
@@ -237,21 +241,27 @@ impl<'a> Produce<'a> {
                     checked.ack_level,
                 );
                 let records = frame_at.start + records.start..frame_at.start + records.end;
-                self.enqueue(now.time, wanted, read, records, checked, answer);
+                self.enqueue(now.time, wanted, read, records, Checked { order, ..checked }, answer);
             }
             // The batch must wait for the check of its schemas. Only the code for requests with
             // several batches can wait for that, so the request goes there.
             Err(ProduceOutcome::Unchecked) => {
                 let frame = &read.slice(frame_at);
-                return self
-                    .multi::<TRANSACTIONAL, BY_ID, false>(now, request_id, header, request, frame);
+                return self.multi::<TRANSACTIONAL, BY_ID, false>(
+                    now,
+                    request_id,
+                    header,
+                    request,
+                    frame,
+                    Some(order),
+                );
             }
             Err(outcome) if wanted.acks == 0 => {
-                self.count_failure(&outcome);
+                self.note_failure(None, &outcome);
                 return self.refuse_silent(request_id);
             }
             Err(outcome) => {
-                self.count_failure(&outcome);
+                self.note_failure(Some(request_id.connection), &outcome);
                 let leaders = self.leaders();
                 let listener = self.connections.listener(request_id.connection);
                 self.connections.answer(request_id, |out| {
@@ -286,6 +296,8 @@ impl<'a> Produce<'a> {
         })
     }
 
+    /// Checks and queues the batches of any request. `known_order` is that of its only batch, if
+    /// [`Produce::order_of`] has seen the batch already.
     #[inline(never)]
     fn multi<const TRANSACTIONAL: bool, const BY_ID: bool, const MIRROR: bool>(
         &mut self,
@@ -294,6 +306,7 @@ impl<'a> Produce<'a> {
         header: RequestHeader,
         request: &ProduceRequest<'_>,
         frame: &Bytes,
+        known_order: Option<BatchOrder>,
     ) -> Result<(), DecodeError> {
         let count = request.check()?;
         let pending = ProduceOutcome::TimedOut;
@@ -318,6 +331,11 @@ impl<'a> Produce<'a> {
         for part in 0..count {
             let Some(Ok(partition)) = partitions.next() else { unreachable!("it was checked") };
             let clock = now.wallclock;
+            let order = match known_order {
+                Some(order) => order,
+                None if MIRROR => BatchOrder::Unknown,
+                None => self.order_of(request_id, &header, frame, &partition),
+            };
             match self.check::<TRANSACTIONAL, BY_ID, MIRROR, false>(
                 clock,
                 &header,
@@ -330,7 +348,11 @@ impl<'a> Produce<'a> {
                     let answer = if silent {
                         ProduceAnswer::None
                     } else {
-                        ProduceAnswer::Multi { request: slot, part }
+                        ProduceAnswer::Multi {
+                            request: slot,
+                            part,
+                            connection: request_id.connection,
+                        }
                     };
                     let records = partition.records.unwrap_or_default();
                     match &mut written {
@@ -354,7 +376,14 @@ impl<'a> Produce<'a> {
                             answer,
                         });
                     } else {
-                        self.enqueue(now.time, wanted, frame, records, checked, answer);
+                        self.enqueue(
+                            now.time,
+                            wanted,
+                            frame,
+                            records,
+                            Checked { order, ..checked },
+                            answer,
+                        );
                     }
                 }
                 Err(ProduceOutcome::Unchecked) => {
@@ -362,11 +391,11 @@ impl<'a> Produce<'a> {
                         (RequestContext { id: request_id, header }, (!silent).then_some(slot));
                     let deadline = slot.map_or(Time::NEVER, |_| now.time.after_ms(wanted.wait_ms));
                     let origin = Origin { request_context, frame: frame.clone(), deadline, slot };
-                    self.hold(&origin, request, part, &partition);
+                    self.hold(&origin, request, part, &partition, order);
                 }
                 Err(outcome) => {
                     failed = true;
-                    self.count_failure(&outcome);
+                    self.note_failure(Some(request_id.connection), &outcome);
                     self.complete_part(slot, part, outcome);
                 }
             }
@@ -463,7 +492,7 @@ impl<'a> Produce<'a> {
             epoch_base: checked.epoch_base,
             place,
             append_time: checked.append_time,
-            goes_on: checked.goes_on,
+            order: checked.order,
             pass: checked.pass,
             is_mirrored: checked.is_mirrored,
             ack_level: checked.ack_level,
@@ -490,8 +519,10 @@ impl<'a> Produce<'a> {
 
     /// Reports the outcome of a batch to its producer.
     pub fn answer(&mut self, answer: ProduceAnswer, outcome: ProduceOutcome) {
-        if !matches!(outcome, ProduceOutcome::Appended(_)) {
-            self.count_failure(&outcome);
+        if !matches!(outcome, ProduceOutcome::Appended(_))
+            && !matches!(answer, ProduceAnswer::Duplicate(_))
+        {
+            self.note_failure(answer.connection(), &outcome);
         }
         match answer {
             ProduceAnswer::None => {}
@@ -502,8 +533,20 @@ impl<'a> Produce<'a> {
                     encode_outcome(out, leaders, &single, outcome, listener);
                 });
             }
-            ProduceAnswer::Multi { request, part } => self.complete_part(request, part, outcome),
+            ProduceAnswer::Multi { request, part, .. } => {
+                self.complete_part(request, part, outcome)
+            }
             ProduceAnswer::Registry(number) => self.state.registry_outcomes.push((number, outcome)),
+            ProduceAnswer::Duplicate(duplicate) => match outcome {
+                ProduceOutcome::Appended(stored) if self.state.duplicates.has_room() => {
+                    self.state.duplicates.add(duplicate, stored);
+                    self.state.has_waiters = true;
+                }
+                ProduceOutcome::Appended(_) => {
+                    self.answer(duplicate.answer, ProduceOutcome::TimedOut)
+                }
+                _ => self.answer(duplicate.answer, outcome),
+            },
         }
     }
 
@@ -511,7 +554,11 @@ impl<'a> Produce<'a> {
         Leaders { catalog: self.catalog, cluster: self.cluster }
     }
 
-    fn count_failure(&mut self, outcome: &ProduceOutcome) {
+    /// Every batch that fails comes here, before its request is answered.
+    fn note_failure(&mut self, connection: Option<ConnectionId>, outcome: &ProduceOutcome) {
+        if let Some(connection) = connection {
+            self.connections.note_failed_batch(connection);
+        }
         self.connections.traffic.error(PRODUCE_INDEX, outcome.code());
     }
 

@@ -9,7 +9,7 @@ use crate::shard::api::transactions::codes::{code_of, protocol_of, sentence_of};
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::log::outcome::ProduceOutcome::{self, NoSpace, Refused};
 use crate::shard::replication::groups::GroupIndex;
-use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
+use crate::transactions::{Enrolment, Part, Pass, Producer};
 use hutong_protocol::kafka::decode_error::DecodeError;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
@@ -67,22 +67,10 @@ impl Produce<'_> {
         let producer = Producer { id: batch.producer_id, epoch: batch.producer_epoch };
         let (protocol, parts) = (protocol_of(header), &[Part::Partition(placement.first_key)]);
         let enrolment = Enrolment { id, producer, protocol, parts };
-        let fault = match admitted(log, &enrolment, self.refusals) {
-            Ok((_, pass)) => return Ok(pass),
-            Err(fault) => fault,
-        };
-        let is_full = log.refuses_records(0);
-        let outcome =
-            if is_full { NoSpace } else { Refused(code_of(fault, header), sentence_of(fault)) };
-        if is_full || fault == Fault::Busy {
-            self.state.refused.note(placement.first_key, batch, outcome);
+        match admitted(log, &enrolment, self.refusals) {
+            Ok((_, pass)) => Ok(pass),
+            Err(_) if log.refuses_records(0) => Err(NoSpace),
+            Err(fault) => Err(Refused(code_of(fault, header), sentence_of(fault))),
         }
-        if fault == Fault::Busy
-            && batch.base_sequence == 0
-            && let Some(leader) = &mut log.leaders.transactions.leader
-        {
-            leader.expect_first_batch(producer.id, placement.key);
-        }
-        Err(outcome)
     }
 }

@@ -232,7 +232,9 @@ impl<'a> Sharing<'a> {
                 ReadFor::Call(caller, _) => self.on_found(caller, found),
                 ReadFor::Survey => _ = self.on_surveyed(found),
                 ReadFor::Letters(raft_group, id) => self.on_dying_found(raft_group, id, found),
-                ReadFor::Move(_) | ReadFor::Schemas(_) => unreachable!("they take their own"),
+                ReadFor::Move(_) | ReadFor::Schemas(_) | ReadFor::Duplicate(_) => {
+                    unreachable!("they take their own")
+                }
             }
         }
         std::mem::take(&mut self.state.runnable).into_iter().for_each(|caller| self.run(caller));

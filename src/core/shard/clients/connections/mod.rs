@@ -143,6 +143,8 @@ struct Connection {
     throttled_until: Option<Time>,
     paused: bool,
     closing: bool,
+    /// Whether any batch that came on this connection has got an error.
+    has_failed_batch: bool,
     idle_sample: Option<IdleSample>,
     /// Whether a part of a request has arrived since the last check for idleness.
     is_sending: bool,
@@ -405,6 +407,21 @@ impl Connections {
         self.find(id).is_some_and(|connection| connection.held_by.is_some())
     }
 
+    /// Notes that a batch which came on this connection gets an error.
+    pub(crate) fn note_failed_batch(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.find(id) {
+            connection.has_failed_batch = true;
+        }
+    }
+
+    /// Whether all earlier requests of the connection are answered, and none had a failed batch.
+    #[inline(always)]
+    pub(crate) fn follows_successes(&mut self, request_id: RequestId) -> bool {
+        self.find(request_id.connection).is_some_and(|connection| {
+            connection.next_answer == request_id.sequence && !connection.has_failed_batch
+        })
+    }
+
     /// Stops reading from the socket while there is a backlog, and resumes it afterwards.
     pub(crate) fn update_pause(&mut self, id: ConnectionId, outputs: &mut VecDeque<Output>) {
         let Some(connection) = self.find(id) else { return };
@@ -605,6 +622,7 @@ impl Connection {
             throttled_until: None,
             paused: false,
             closing: false,
+            has_failed_batch: false,
             idle_sample: None,
             is_sending: false,
         }

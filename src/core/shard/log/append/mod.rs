@@ -15,10 +15,11 @@ use crate::partition::producers::{Sequence, SequenceCheck};
 use crate::replica::Descriptor;
 use crate::shard::log::Log;
 use crate::shard::log::arrival_times::PRECISION_MS;
+use crate::shard::log::duplicates::{Duplicate, Fingerprint};
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
+use crate::shard::log::gaps::Gaps;
 use crate::shard::log::outcome::{Appended, PendingProduce, ProduceOutcome};
 use crate::shard::log::partitions::PartitionSlot;
-use crate::shard::log::refused_batches::RefusedBatches;
 use crate::shard::log::request_queue::{ProduceAnswer, QueuedBatch, RequestQueue};
 use crate::shard::log::transactions::Edge;
 use control::{control_bytes, control_run, take_control};
@@ -26,6 +27,7 @@ use hutong_protocol::kafka::record_batch::{
     BatchHeader, set_append_time, set_base_offset_and_epoch,
 };
 use hutong_protocol::limits::ENTRY_BYTES_TARGET;
+use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::Now;
 
@@ -62,10 +64,12 @@ enum Fate {
         base_offset: Offset,
         next: u32,
     },
-    /// The batch has its offset, and isn't copied from the request queue into the new entry. Either
-    /// it is a duplicate that is already in the journal, or it is copied from `Workspace::own`, as
-    /// a mirror's batches are.
+    /// A mirror's batches have their offsets, and are copied from `Workspace::own`.
     Placed {
+        base_offset: Offset,
+    },
+    /// A batch with the same sequence numbers is in the journal, at this offset.
+    Duplicate {
         base_offset: Offset,
     },
     Refused(ProduceOutcome),
@@ -102,14 +106,14 @@ const NONE: u32 = u32::MAX;
 pub fn append(
     log: &mut Log,
     workspace: &mut Workspace,
-    refused: &mut RefusedBatches,
+    gaps: &mut Gaps,
     catalog: &Catalog,
     now: Now,
     mut answered: impl FnMut(QueuedBatch, ProduceOutcome),
 ) {
     log.waits_for_room = false;
     if !log.queue.is_empty() && log.has_closed(catalog.version) {
-        for batch in moves::take_closed(log, refused, catalog) {
+        for batch in moves::take_closed(log, catalog.version) {
             answered(batch, ProduceOutcome::Elsewhere);
         }
     }
@@ -138,7 +142,7 @@ pub fn append(
         }
         if log.refuses_records(bytes) {
             let outcome = ProduceOutcome::NoSpace;
-            for batch in refused.take_from(&mut log.queue, catalog, outcome, |_, _| true) {
+            for batch in log.queue.take_if(|_| true) {
                 answered(batch, outcome);
             }
             if log.control.is_empty()
@@ -148,7 +152,7 @@ pub fn append(
             }
         }
         let plan = EntryPlan { term, index, count, now };
-        append_entry(log, workspace, refused, catalog, plan, &mut answered);
+        append_entry(log, workspace, gaps, catalog, plan, &mut answered);
         if count > 0 {
             log.settled.write_throttle.charge(unpadded, now.time);
         }
@@ -198,7 +202,7 @@ struct EntryPlan {
 fn append_entry(
     log: &mut Log,
     workspace: &mut Workspace,
-    refused: &mut RefusedBatches,
+    gaps: &mut Gaps,
     catalog: &Catalog,
     plan: EntryPlan,
     answered: &mut impl FnMut(QueuedBatch, ProduceOutcome),
@@ -210,7 +214,7 @@ fn append_entry(
         let epochs = own::Epochs { catalog, term: plan.term };
         own::place_all(&control, &log.partitions, workspace, epochs, plan.now);
     }
-    decide(log, workspace, refused, count, catalog, plan.now);
+    decide(log, workspace, gaps, count, catalog, plan.now);
     if !workspace.arrival_times.is_empty() {
         arrival_times::add(workspace, &mut control, &mut commands);
     }
@@ -233,7 +237,7 @@ fn append_entry(
 fn decide(
     log: &mut Log,
     workspace: &mut Workspace,
-    refused: &mut RefusedBatches,
+    gaps: &mut Gaps,
     count: usize,
     catalog: &Catalog,
     now: Now,
@@ -245,15 +249,15 @@ fn decide(
             Some(partition) if batch.pass.is_some() => {
                 let leader = log.leaders.transactions.leader.as_deref_mut();
                 let (bytes, number) = (log.queue.bytes_of(batch), number as u32);
-                let to = Destination { partition, refused, catalog };
+                let to = Destination { partition, gaps, catalog };
                 transactions::place_batch(leader, to, workspace, batch, bytes, number, now)
             }
             Some(_) if batch.is_mirrored => mirror::place(log, workspace, number, catalog, now),
             Some(partition) => {
                 let header = BatchHeader::read(log.queue.bytes_of(batch));
                 let header = header.expect("only batches that were checked are queued");
-                let to = Destination { partition, refused, catalog };
-                place(to, workspace, batch, &header, number as u32, false, now)
+                let to = Destination { partition, gaps, catalog };
+                place(to, workspace, batch, &header, number as u32, now)
             }
             None => Fate::Refused(ProduceOutcome::UnknownPartition),
         };
@@ -261,31 +265,20 @@ fn decide(
     }
 }
 
-/// The sequence numbers of a batch, if an idempotent producer has sent it.
-fn sequence_of(header: &BatchHeader) -> Option<Sequence> {
-    (header.producer_id >= 0).then_some(Sequence {
-        producer_id: header.producer_id,
-        epoch: header.producer_epoch,
-        first: header.base_sequence,
-        count: header.record_count,
-    })
-}
-
-/// A batch's partition, with the refused batches that it must not overtake.
+/// A batch's partition, with what decides about a gap in its sequence numbers.
 struct Destination<'a> {
     partition: &'a mut Partition,
-    refused: &'a mut RefusedBatches,
+    gaps: &'a mut Gaps,
     catalog: &'a Catalog,
 }
 
 #[inline(always)]
 fn place(
-    Destination { partition, refused, catalog }: Destination<'_>,
+    Destination { partition, gaps, catalog }: Destination<'_>,
     workspace: &mut Workspace,
     batch: &QueuedBatch,
     header: &BatchHeader,
     number: u32,
-    begins_at_zero: bool,
     now: Now,
 ) -> Fate {
     let slot = &mut workspace.run_of_slot[batch.partition.0 as usize];
@@ -293,34 +286,21 @@ fn place(
         NONE => partition.log_end(),
         run => Offset(workspace.runs[run as usize].line.last_offset.0 + 1),
     };
-    let sequence = sequence_of(header);
-    let verdict = match &sequence {
-        Some(sequence) => {
-            if partition.is_in_transaction(sequence.producer_id) && batch.pass.is_none() {
-                return Fate::Refused(transactions::OUTSIDE);
-            }
-            let is_new = (begins_at_zero || base_offset == Offset(0)) && !batch.goes_on;
-            partition.producers.judge(sequence, is_new)
+    let sequence = Sequence::of(header);
+    if let Some(sequence) = sequence {
+        if partition.is_in_transaction(sequence.producer_id) && batch.pass.is_none() {
+            return Fate::Refused(transactions::OUTSIDE);
         }
-        None => SequenceCheck::Append,
-    };
-    match verdict {
-        SequenceCheck::Append => {}
-        SequenceCheck::Duplicate(base_offset) => return Fate::Placed { base_offset },
-        SequenceCheck::Unknown | SequenceCheck::OutOfOrder => {
-            if let Some((placement, sequence)) = catalog.placement(batch.key).zip(sequence)
-                && let Some(code) = refused.repeat_for(placement.first_key, sequence)
-            {
-                let why = "an earlier batch was refused: send both again in their order";
-                return Fate::Refused(ProduceOutcome::Refused(code, why));
+        match partition.producers.judge(&sequence) {
+            SequenceCheck::Append => {}
+            SequenceCheck::Duplicate(base_offset) => return Fate::Duplicate { base_offset },
+            SequenceCheck::Gap => {
+                if let Err(outcome) = gaps.judge(batch, sequence, partition, catalog, now.time) {
+                    return Fate::Refused(outcome);
+                }
             }
-            if verdict == SequenceCheck::OutOfOrder
-                && !sequence.is_some_and(|it| refused.restored.allows_gap(partition, it, catalog))
-            {
-                return Fate::Refused(ProduceOutcome::OutOfOrder);
-            }
+            SequenceCheck::Fenced => return Fate::Refused(ProduceOutcome::Fenced),
         }
-        SequenceCheck::Fenced => return Fate::Refused(ProduceOutcome::Fenced),
     }
     // A batch without timestamps counts as old as its entry.
     let undated = batch.append_time || header.max_timestamp < 0;
@@ -467,8 +447,8 @@ fn grow_partitions(
 }
 
 /// Removes the decided batches from the queue. Refused ones are answered at once, and the others
-/// when their acknowledgement level is reached. A duplicate waits as well, since its original may
-/// not have reached that level yet.
+/// when their acknowledgement level is reached. A duplicate waits until its original is committed,
+/// since only then can that be read and compared.
 fn dequeue_decided(
     log: &mut Log,
     workspace: &mut Workspace,
@@ -477,11 +457,16 @@ fn dequeue_decided(
 ) {
     let end = log.journal.append_position();
     for fate in &workspace.fates {
-        let batch = log.queue.pop().expect("it was decided on");
+        let batch = match fate {
+            Fate::Duplicate { .. } => pop_duplicate(&mut log.queue),
+            _ => log.queue.pop().expect("it was decided on"),
+        };
         log.metrics.queue_stage(now.time.0.saturating_sub(batch.queued_at.0));
         let (base_offset, append_time) = match *fate {
             Fate::Append { base_offset, .. } if batch.append_time => (base_offset, now.wallclock.0),
-            Fate::Append { base_offset, .. } | Fate::Placed { base_offset } => (base_offset, -1),
+            Fate::Append { base_offset, .. }
+            | Fate::Placed { base_offset }
+            | Fate::Duplicate { base_offset } => (base_offset, -1),
             Fate::Refused(outcome) => {
                 answered(batch, outcome);
                 continue;
@@ -497,4 +482,20 @@ fn dequeue_decided(
         log.pending.push(batch.ack_level, end, batch.deadline, pending);
     }
     log.metrics.end_of_entry();
+}
+
+/// Takes a repeated batch from the front of the queue, and sends its answer through the comparison
+/// with the stored batch.
+#[cold]
+#[inline(never)]
+fn pop_duplicate(queue: &mut RequestQueue) -> QueuedBatch {
+    let bytes = queue.shared_bytes_of(queue.get(0));
+    let batch = queue.pop().expect("it was decided on");
+    if matches!(batch.answer, ProduceAnswer::None) {
+        return batch;
+    }
+    let fingerprint = Fingerprint::of(&bytes, &mut 0);
+    let duplicate = Duplicate { key: batch.key, fingerprint, answer: batch.answer };
+    let answer = ProduceAnswer::Duplicate(Box::new(duplicate));
+    QueuedBatch { ack_level: AckLevel::Durable, answer, ..batch }
 }

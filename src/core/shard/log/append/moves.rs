@@ -3,14 +3,10 @@
 
 use super::Workspace;
 use super::own::{self, OwnBatch};
-use crate::metadata::Catalog;
 use crate::moves::CopiedRange;
 use crate::shard::log::Log;
-use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::Partitions;
-use crate::shard::log::refused_batches::RefusedBatches;
 use crate::shard::log::request_queue::QueuedBatch;
-use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::Now;
 
@@ -30,28 +26,12 @@ pub(super) fn place(
     workspace.own.push((run, OwnBatch::Moved(copied_range.batches.clone())));
 }
 
-/// Refuses the queued batches of partitions that a move has closed. They must not wait for the next
-/// entry: the move may end before it, and their producers' next batches would overtake them.
+/// Takes the batches of partitions that a move has closed out of the queue. `version` is that of
+/// the catalog.
 #[cold]
-pub(super) fn take_closed(
-    log: &mut Log,
-    refused: &mut RefusedBatches,
-    catalog: &Catalog,
-) -> Vec<QueuedBatch> {
+pub(super) fn take_closed(log: &mut Log, version: u64) -> Vec<QueuedBatch> {
     let mut queue = std::mem::take(&mut log.queue);
-    let closed =
-        refused.take_from(&mut queue, catalog, ProduceOutcome::Elsewhere, |batch, bytes| {
-            if !log.is_closed(batch.key, catalog.version) {
-                return false;
-            }
-            if let (Some(_), Some(leader)) = (batch.pass, &mut log.leaders.transactions.leader)
-                && let Some(header) = BatchHeader::read(bytes)
-                && header.base_sequence == 0
-            {
-                leader.expect_first_batch(header.producer_id, batch.key);
-            }
-            true
-        });
+    let closed = queue.take_if(|batch| log.is_closed(batch.key, version));
     log.queue = queue;
     closed
 }

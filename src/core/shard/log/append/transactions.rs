@@ -69,14 +69,14 @@ pub(super) fn place_batch(
         let why = "the leader has changed: send the batch again";
         return Fate::Refused(ProduceOutcome::Refused(ErrorCode::NOT_LEADER_OR_FOLLOWER, why));
     };
-    let begins_at_zero = match leader.may_write(producer_id, pass, key) {
-        Ok(begins_at_zero) => begins_at_zero,
+    match leader.may_write(producer_id, pass, key) {
+        Ok(()) => {}
         Err(Fault::TooMany) => {
             return Fate::Refused(ProduceOutcome::Refused(ErrorCode::POLICY_VIOLATION, TOO_WIDE));
         }
         Err(_) => return Fate::Refused(ProduceOutcome::Fenced),
-    };
-    let fate = place(to, workspace, batch, &header, number, begins_at_zero, now);
+    }
+    let fate = place(to, workspace, batch, &header, number, now);
     if let Fate::Append { base_offset: offset, .. } = fate
         && leader.wrote(producer_id, key)
     {

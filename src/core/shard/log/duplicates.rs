@@ -1,0 +1,42 @@
+//! A batch with the sequence numbers of a stored one. `api/duplicates` compares the two.
+
+use std::hash::{Hash, Hasher};
+
+use siphasher::sip::SipHasher13;
+
+use crate::shard::log::request_queue::ProduceAnswer;
+use hutong_protocol::kafka::unpack::Unpacked;
+use hutong_protocol::limits::DUPLICATE_DECOMPRESSED_BYTES_MAX;
+use hutong_protocol::model::ids::PartitionKey;
+
+/// A repeated batch, whose answer waits until the stored batch is committed and compared.
+#[derive(Clone, Debug)]
+pub struct Duplicate {
+    pub(crate) key: PartitionKey,
+    /// `None` if the repeated batch can't be unpacked.
+    pub(crate) fingerprint: Option<Fingerprint>,
+    pub(crate) answer: ProduceAnswer,
+}
+
+/// A hash of a batch's keys and values. It leaves out timestamps and headers, which a client may
+/// renew for a retry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Fingerprint(u64);
+
+impl Fingerprint {
+    /// Returns `None` if the batch is damaged or too large. Adds the size of its decompressed
+    /// records to `decompressed`.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn of(batch: &[u8], decompressed: &mut u64) -> Option<Fingerprint> {
+        let mut bytes_left = DUPLICATE_DECOMPRESSED_BYTES_MAX;
+        let unpacked = Unpacked::new(batch, &mut bytes_left);
+        *decompressed += DUPLICATE_DECOMPRESSED_BYTES_MAX - bytes_left;
+        let mut hasher = SipHasher13::new();
+        for record in unpacked.ok()?.records() {
+            let record = record.ok()?;
+            (record.key, record.value).hash(&mut hasher);
+        }
+        Some(Fingerprint(hasher.finish()))
+    }
+}
