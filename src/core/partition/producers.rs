@@ -9,7 +9,6 @@ use std::collections::VecDeque;
 use rustc_hash::FxHashMap;
 
 use crate::partition::transactions::Open;
-use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
 use hutong_protocol::model::position::Offset;
 
@@ -25,17 +24,6 @@ pub struct Sequence {
 }
 
 impl Sequence {
-    /// The sequence numbers of a batch, if an idempotent producer has sent it.
-    #[inline(always)]
-    pub(crate) fn of(header: &BatchHeader) -> Option<Sequence> {
-        (header.producer_id >= 0).then_some(Sequence {
-            producer_id: header.producer_id,
-            epoch: header.producer_epoch,
-            first: header.base_sequence,
-            count: header.record_count,
-        })
-    }
-
     /// The number of the last record. After `i32::MAX` comes 0.
     pub fn last(&self) -> i32 {
         ((i64::from(self.first) + i64::from(self.count) - 1) % (1 << 31)) as i32

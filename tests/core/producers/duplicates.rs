@@ -1,5 +1,9 @@
 //! A batch with the sequence numbers of a stored one is compared with it.
 
+use kafka_protocol::messages::ProduceRequest;
+
+use hutong_core::shard::output::Output;
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
     CODEC_NONE, CODEC_ZSTD, NewRecord, Producer, build_full_batch,
 };
@@ -9,22 +13,25 @@ use hutong_testkit::requests::produce_batch;
 use hutong_testkit::transactions::produced;
 
 use super::{Answer, Client, OUT_OF_ORDER, T};
-use hutong_core::shard::output::Output;
 
 type KeyAndValue<'a> = (Option<&'a str>, Option<&'a str>);
 
 const RECORDS: [KeyAndValue<'_>; 2] = [(Some("ab"), Some("c")), (None, Some(""))];
 
-/// Sends the first batch of a producer, dated now.
-fn send(cluster: &mut Cluster, records: [KeyAndValue<'_>; 2], codec: u8) -> Answer {
+/// The first batch of a producer, dated now.
+fn request(cluster: &Cluster, records: [KeyAndValue<'_>; 2], codec: u8) -> ProduceRequest {
     let records = records.into_iter().map(|(key, value)| {
         let key = key.map(str::as_bytes);
         (NewRecord { key, value: value.map(str::as_bytes), timestamp_delta_ms: 0 }, &[][..])
     });
     let producer = Producer { id: 7, epoch: 0, base_sequence: 0 };
     let batch = build_full_batch(records, cluster.clocks().wallclock.0, producer, codec);
+    produce_batch(T.0, T.1, batch.expect("it compresses"))
+}
+
+fn send(cluster: &mut Cluster, records: [KeyAndValue<'_>; 2], codec: u8) -> Answer {
     let leader = cluster.leader_of(T);
-    produced(&cluster.call(leader, 11, &produce_batch(T.0, T.1, batch.expect("it compresses"))))
+    produced(&cluster.call(leader, 11, &request(cluster, records, codec)))
 }
 
 #[test]
@@ -74,6 +81,9 @@ fn so_does_one_whose_original_lies_on_a_disk_that_hangs() {
     assert_eq!(send(cluster, RECORDS, CODEC_NONE), Ok(0));
     cluster.restart_all();
     cluster.hang(0, |output| matches!(output, Output::ReadJournal { .. }));
+    let hurried = request(cluster, RECORDS, CODEC_NONE).with_timeout_ms(100);
+    let answer = cluster.call_within(0, 11, &hurried, 110);
+    assert_eq!(produced(&answer), Err(ErrorCode::REQUEST_TIMED_OUT), "its own timeout holds");
     let began = cluster.now_ms();
     assert_eq!(send(cluster, RECORDS, CODEC_NONE), Ok(0));
     assert!(cluster.now_ms() - began >= u64::from(DUPLICATE_READ_MS), "it has waited for the disk");

@@ -563,5 +563,8 @@ fn a_later_batch_does_not_take_the_place_of_the_first() {
         "1: produced at 0\n 1: begins at 1\n 1: NOT_ENOUGH_REPLICAS\n 1: produced at 1",
     );
     // A producer also doesn't notice if its topic is deleted and created again.
-    check("renew\n produce 1 acks=2 pid=7 seq=1", "1: produced at 0");
+    check(
+        "renew\n produce 1 acks=2 pid=7 seq=1\n produce 1 acks=2 pid=7 seq=1",
+        "1: NOT_ENOUGH_REPLICAS\n 1: produced at 0",
+    );
 }

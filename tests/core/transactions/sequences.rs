@@ -59,14 +59,10 @@ fn batches_keep_their_order_while_the_first_one_waits_for_the_coordinator() {
 }
 
 /// The producer's first batch has failed, and its second one was already on its way.
-fn assert_the_second_batch_waits_for_the_first(
-    cluster: &mut Cluster,
-    producer: &mut Producer,
-    refusal: ErrorCode,
-) {
+fn assert_the_second_batch_waits_for_the_first(cluster: &mut Cluster, producer: &mut Producer) {
     let mut ahead = producer.clone();
     *ahead.sequences.entry(FAR).or_default() += 1;
-    assert_eq!(ahead.try_send(cluster, FAR, "second"), Err(refusal));
+    assert_eq!(ahead.try_send(cluster, FAR, "second"), SEND_AGAIN);
     producer.send(cluster, FAR, "first");
     producer.send(cluster, FAR, "second");
     producer.commit(cluster);
@@ -82,11 +78,7 @@ fn no_batch_overtakes_one_that_has_waited_for_the_coordinator_in_vain() {
         cluster.mute(COORDINATOR);
         assert_eq!(producer.try_send(cluster, FAR, "first"), Err(ErrorCode::NOT_ENOUGH_REPLICAS));
         cluster.unmute(COORDINATOR);
-        assert_the_second_batch_waits_for_the_first(
-            cluster,
-            &mut producer,
-            ErrorCode::NOT_ENOUGH_REPLICAS,
-        );
+        assert_the_second_batch_waits_for_the_first(cluster, &mut producer);
     });
 }
 
@@ -101,11 +93,7 @@ fn no_batch_overtakes_one_that_a_change_of_leader_has_truncated() {
     cluster.elect();
     cluster.cut_off(0, false);
     cluster.until(20_000, |cluster| cluster.leads(0));
-    assert_the_second_batch_waits_for_the_first(
-        cluster,
-        &mut producer,
-        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
-    );
+    assert_the_second_batch_waits_for_the_first(cluster, &mut producer);
 }
 
 #[test]

@@ -7,16 +7,14 @@
 //! A stored batch that is deleted, compacted or unreadable can't be compared. The repeated batch
 //! then counts as a duplicate, since a true retry must not fail.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use crate::shard::api::fetch::{Found, Read, ReadFor};
 use crate::shard::api::work::ApiWork;
 use crate::shard::log::duplicates::{Duplicate, Fingerprint};
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::limits::{
-    DUPLICATE_READ_MS, DUPLICATE_READS_MAX, PENDING_RESPONSES_MAX, TURN_DECOMPRESSED_BYTES,
-};
+use hutong_protocol::limits::{DUPLICATE_READ_MS, DUPLICATE_READS_MAX, TURN_DECOMPRESSED_BYTES};
 use hutong_protocol::model::time::Time;
 
 const OTHER_RECORDS: ProduceOutcome = ProduceOutcome::Refused(
@@ -25,13 +23,11 @@ const OTHER_RECORDS: ProduceOutcome = ProduceOutcome::Refused(
      records with a new producer",
 );
 
-/// The repeated batches of a shard whose stored batches are committed.
+/// The reads of stored batches that wait for the disk or the bucket.
 #[derive(Debug, Default)]
-pub(crate) struct Duplicates {
-    /// The comparisons that haven't begun, oldest first.
-    new: VecDeque<Comparison>,
-    /// The comparisons that wait for the disk or the bucket, by the number of their read. A read
-    /// stays here without its comparison if that has waited too long.
+pub(crate) struct DuplicateReads {
+    /// The comparisons by the number of their read. A read stays here without its comparison if
+    /// that has waited too long.
     reads: BTreeMap<u64, Option<Reading>>,
     next_number: u64,
 }
@@ -46,26 +42,20 @@ struct Comparison {
 #[derive(Debug)]
 struct Reading {
     comparison: Comparison,
-    deadline: Time,
+    /// From when on the stored batch counts as unreadable.
+    unreadable_at: Time,
 }
 
-impl Duplicates {
-    /// Whether another comparison may be added.
-    pub(crate) fn has_room(&self) -> bool {
-        self.new.len() < PENDING_RESPONSES_MAX
+impl Reading {
+    fn deadline(&self) -> Time {
+        self.unreadable_at.min(self.comparison.duplicate.deadline)
     }
+}
 
-    /// Adds a repeated batch, whose stored batch is committed.
-    pub(crate) fn add(&mut self, duplicate: Box<Duplicate>, stored: Appended) {
-        self.new.push_back(Comparison { duplicate, stored });
-    }
-
-    /// When the next comparison begins, or gives up waiting for its read.
+impl DuplicateReads {
+    /// When the next comparison gives up waiting for its read.
     pub(crate) fn next_deadline(&self) -> Option<Time> {
-        match self.new.is_empty() {
-            true => self.reads.values().flatten().map(|reading| reading.deadline).min(),
-            false => Some(Time(0)),
-        }
+        self.reads.values().flatten().map(Reading::deadline).min()
     }
 }
 
@@ -73,28 +63,33 @@ impl ApiWork<'_> {
     /// Advances the comparisons, and answers those that end. Returns whether any still waits.
     pub(crate) fn poll_duplicates(&mut self, now: Time) -> bool {
         for (number, found) in self.apis.fetches.take_found_for_duplicates() {
-            if let Some(reading) = self.apis.produce.duplicates.reads.remove(&number).flatten() {
+            if let Some(reading) = self.apis.duplicate_reads.reads.remove(&number).flatten() {
                 self.compare(reading.comparison, found);
             }
         }
-        let reads = self.apis.produce.duplicates.reads.values_mut();
-        let overdue = reads.filter_map(|read| read.take_if(|reading| reading.deadline <= now));
-        for reading in Vec::from_iter(overdue) {
-            self.compare(reading.comparison, Err(ErrorCode::REQUEST_TIMED_OUT));
+        let reads = self.apis.duplicate_reads.reads.values_mut();
+        let overdue = reads.filter_map(|read| read.take_if(|reading| reading.deadline() <= now));
+        for Reading { comparison, unreadable_at } in Vec::from_iter(overdue) {
+            let outcome = match unreadable_at <= now {
+                true => ProduceOutcome::Appended(comparison.stored),
+                false => ProduceOutcome::TimedOut,
+            };
+            self.produce().answer(comparison.duplicate.answer, outcome);
         }
         // One comparison always begins, so that a turn full of new requests can't starve them.
-        while let Some(comparison) = self.apis.produce.duplicates.new.pop_front() {
-            self.read_stored(comparison, now);
+        while let Some((duplicate, stored)) = self.apis.produce.duplicates.pop_front() {
+            self.read_stored(Comparison { duplicate, stored }, now);
             if self.apis.produce.decompressed_bytes >= TURN_DECOMPRESSED_BYTES {
                 break;
             }
         }
-        let Duplicates { new, reads, .. } = &self.apis.produce.duplicates;
-        !new.is_empty() || !reads.is_empty()
+        let has_more = !self.apis.produce.duplicates.is_empty();
+        *self.again |= has_more;
+        has_more || !self.apis.duplicate_reads.reads.is_empty()
     }
 
     fn read_stored(&mut self, comparison: Comparison, now: Time) {
-        let duplicates = &mut self.apis.produce.duplicates;
+        let duplicates = &mut self.apis.duplicate_reads;
         let place = self.cluster.control.catalog.placement(comparison.duplicate.key);
         let Some(place) = place.filter(|_| duplicates.reads.len() < DUPLICATE_READS_MAX) else {
             return self.produce().answer(comparison.duplicate.answer, ProduceOutcome::TimedOut);
@@ -107,8 +102,9 @@ impl ApiWork<'_> {
         match fetches.read_for_broker(now, ReadFor::Duplicate(number), read, &mut context) {
             Some(found) => self.compare(comparison, found),
             None => {
-                let reading = Reading { comparison, deadline: now.after_ms(DUPLICATE_READ_MS) };
-                self.apis.produce.duplicates.reads.insert(number, Some(reading));
+                let reading =
+                    Reading { comparison, unreadable_at: now.after_ms(DUPLICATE_READ_MS) };
+                self.apis.duplicate_reads.reads.insert(number, Some(reading));
             }
         }
     }

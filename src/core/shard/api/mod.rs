@@ -53,6 +53,7 @@ use std::collections::VecDeque;
 use crate::shard::api::admin::AdminRequests;
 use crate::shard::api::backups::Backups;
 use crate::shard::api::consumer_groups::ConsumerGroups;
+use crate::shard::api::duplicates::DuplicateReads;
 use crate::shard::api::fetch::{FetchContext, Fetches};
 use crate::shard::api::moving::Moves;
 use crate::shard::api::produce::{Produce, ProduceState};
@@ -89,6 +90,7 @@ pub(crate) mod work;
 /// The state of the handlers of requests.
 pub(crate) struct Apis {
     pub produce: ProduceState,
+    pub duplicate_reads: DuplicateReads,
     pub fetches: Fetches,
     pub admin_requests: AdminRequests,
     pub producer_ids: ProducerIds,
@@ -106,6 +108,7 @@ impl Apis {
     pub fn new(config: &ShardConfig, now: Now) -> Apis {
         Apis {
             produce: ProduceState::default(),
+            duplicate_reads: DuplicateReads::default(),
             fetches: Fetches::new(&config.memory, config.seed ^ now.wallclock.0 as u64),
             admin_requests: AdminRequests::default(),
             producer_ids: ProducerIds::new(config.seed),

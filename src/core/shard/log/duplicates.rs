@@ -8,6 +8,7 @@ use crate::shard::log::request_queue::ProduceAnswer;
 use hutong_protocol::kafka::unpack::Unpacked;
 use hutong_protocol::limits::DUPLICATE_DECOMPRESSED_BYTES_MAX;
 use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::time::Time;
 
 /// A repeated batch, whose answer waits until the stored batch is committed and compared.
 #[derive(Clone, Debug)]
@@ -15,6 +16,7 @@ pub struct Duplicate {
     pub(crate) key: PartitionKey,
     /// `None` if the repeated batch can't be unpacked.
     pub(crate) fingerprint: Option<Fingerprint>,
+    pub(crate) deadline: Time,
     pub(crate) answer: ProduceAnswer,
 }
 

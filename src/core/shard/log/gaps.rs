@@ -25,6 +25,7 @@ use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::request_queue::{BatchOrder, QueuedBatch};
 use crate::shard::log::restored_ends::RestoredEnds;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::limits::{GAPS_REMEMBERED, GAPS_REMEMBERED_MS};
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Time;
@@ -35,6 +36,17 @@ const SEND_AGAIN: ProduceOutcome = ProduceOutcome::Refused(
     "the partition lacks the producer's batch before this one: send the unacknowledged batches \
      again, the oldest first",
 );
+
+/// The sequence numbers of a batch, if an idempotent producer has sent it.
+#[inline(always)]
+pub(crate) fn sequence_of(header: &BatchHeader) -> Option<Sequence> {
+    (header.producer_id >= 0).then_some(Sequence {
+        producer_id: header.producer_id,
+        epoch: header.producer_epoch,
+        first: header.base_sequence,
+        count: header.record_count,
+    })
+}
 
 /// The batches that a shard has refused for a gap, until their producers send them again.
 #[derive(Debug, Default)]

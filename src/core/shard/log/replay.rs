@@ -5,10 +5,10 @@ use crate::journal::format::{Entry, Run, RunKind};
 use crate::metadata::Command;
 use crate::partition::Partition;
 use crate::partition::index::RunPlace;
-use crate::partition::producers::Sequence;
 use crate::replica::Members;
 use crate::replicated::Batch;
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
+use crate::shard::log::gaps::sequence_of;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::states::{Decided, StateKind};
 use crate::shard::log::transactions::{Edge, TransactionEnd};
@@ -132,7 +132,7 @@ fn records(
             edges.push(Edge { partition: run.partition, producer_id, offset, end });
         }
         // A transaction marker has no sequence number.
-        if let Some(sequence) = Sequence::of(&batch).filter(|_| !batch.is_control()) {
+        if let Some(sequence) = sequence_of(&batch).filter(|_| !batch.is_control()) {
             partition.remember(&sequence, Offset(batch.base_offset));
         }
     }

@@ -3,7 +3,7 @@
 //! While the topic was in the trash, another topic may have had its name, and a producer may have
 //! used up sequence numbers there. The restored partition then sees a gap, and some clients treat
 //! that error as fatal. So the first batch of each producer after a restore may skip sequence
-//! numbers, but only if another topic has had the name.
+//! numbers. The catalog only knows of a topic's last restore, so that holds after any restore.
 
 use rustc_hash::FxHashMap;
 
@@ -29,8 +29,7 @@ impl RestoredEnds {
     /// Whether a producer whose last batch is at the offset `last` may skip sequence numbers.
     pub fn allows_gap(&self, partition: &Partition, last: Offset, catalog: &Catalog) -> bool {
         let Some((topic, number)) = catalog.stored_partition(partition.key) else { return false };
-        let comeback = catalog.trash().comeback(&topic.id);
-        let Some(comeback) = comeback.filter(|it| !it.foreign.is_empty()) else { return false };
+        let Some(comeback) = catalog.trash().comeback(&topic.id) else { return false };
         match self.0.get(&partition.key) {
             Some(end) => last < *end,
             // The shard has restarted since the restore, so it only knows the Raft term in which

@@ -33,7 +33,7 @@ impl Shard {
                 true => Some(earliest([
                     self.apis.produce.next_deadline(),
                     self.apis.produce.held.next_deadline(),
-                    self.apis.produce.duplicates.next_deadline(),
+                    self.apis.duplicate_reads.next_deadline(),
                     self.apis.schemas.next_deadline(),
                 ])),
                 false => None,

@@ -118,7 +118,20 @@ fn no_batch_overtakes_another_if_no_topic_has_had_the_name_meanwhile() {
     assert_eq!(send(cluster, 0, 0), Ok(0));
     let id = delete(cluster, "t");
     restore(cluster, id, "t");
-    assert_eq!([2, 1, 2].map(|sequence| send(cluster, 0, sequence)), [OUT_OF_ORDER, Ok(1), Ok(2)]);
+    assert_eq!([2, 1, 2].map(|sequence| send(cluster, 0, sequence)), [SEND_AGAIN, Ok(1), Ok(2)]);
+}
+
+#[test]
+fn a_producer_also_jumps_if_its_topic_has_come_back_twice_since() {
+    let cluster = &mut Layout::OneGroup.start();
+    assert_eq!(send(cluster, 0, 0), Ok(0));
+    let id = delete(cluster, "t");
+    create(cluster, "t", &[]);
+    assert_eq!([1, 1].map(|sequence| send(cluster, 0, sequence)), [SEND_AGAIN, Ok(0)]);
+    assert_eq!(replace(cluster, id, "t", "t.replaced"), ErrorCode::NONE);
+    delete(cluster, "t");
+    restore(cluster, id, "t");
+    assert_eq!([2, 2, 3].map(|sequence| send(cluster, 0, sequence)), [SEND_AGAIN, Ok(1), Ok(2)]);
 }
 
 #[test]

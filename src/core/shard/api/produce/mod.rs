@@ -12,7 +12,7 @@
 //! - `order`: whether a batch is the oldest one that its producer has
 //! - `answers`: encodes the responses
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -20,7 +20,6 @@ use bytes::Bytes;
 use slab::Slab;
 
 use crate::metadata::{Catalog, Topic};
-use crate::shard::api::duplicates::Duplicates;
 use crate::shard::api::produce::answers::{
     LastTemplate, Leaders, encode_appended, encode_multi, encode_outcome, encode_refusal,
 };
@@ -32,6 +31,7 @@ use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::connections::{Connections, Direction};
 use crate::shard::cluster::view::ClusterView;
+use crate::shard::log::duplicates::Duplicate;
 use crate::shard::log::gaps::Gaps;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use crate::shard::log::request_queue::{
@@ -46,7 +46,7 @@ use hutong_protocol::kafka::produce::{
     PRODUCE_TOPIC_IDS_FROM, PRODUCE_VERSION_MIN, ProduceRequest, set_throttle_time,
 };
 use hutong_protocol::kafka::record_batch;
-use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
+use hutong_protocol::limits::{PENDING_RESPONSES_MAX, PRODUCE_DECOMPRESSED_BYTES_MAX};
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::ids::{ConnectionId, TopicId};
 use hutong_protocol::model::time::{Now, Time};
@@ -81,7 +81,8 @@ pub struct ProduceState {
     /// The index in the catalog of the last batch's topic.
     last_topic: u32,
     pub(crate) gaps: Gaps,
-    pub(crate) duplicates: Duplicates,
+    /// The repeated batches whose stored batches are committed, until their comparison begins.
+    pub(crate) duplicates: VecDeque<(Box<Duplicate>, Appended)>,
     /// The deletions that mirrors have asked for, which wait until the catalog is known to be
     /// current.
     mirror_trims: Vec<MirrorTrim>,
@@ -538,8 +539,10 @@ impl<'a> Produce<'a> {
             }
             ProduceAnswer::Registry(number) => self.state.registry_outcomes.push((number, outcome)),
             ProduceAnswer::Duplicate(duplicate) => match outcome {
-                ProduceOutcome::Appended(stored) if self.state.duplicates.has_room() => {
-                    self.state.duplicates.add(duplicate, stored);
+                ProduceOutcome::Appended(stored)
+                    if self.state.duplicates.len() < PENDING_RESPONSES_MAX =>
+                {
+                    self.state.duplicates.push_back((duplicate, stored));
                     self.state.has_waiters = true;
                 }
                 ProduceOutcome::Appended(_) => {

@@ -3,8 +3,8 @@
 
 use super::Produce;
 use super::checks::find_topic;
-use crate::partition::producers::Sequence;
 use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::log::gaps::sequence_of;
 use crate::shard::log::request_queue::BatchOrder;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::produce::{PRODUCE_TOPIC_IDS_FROM, ProducePartition};
@@ -50,7 +50,7 @@ impl Produce<'_> {
         partition: &ProducePartition<'_>,
     ) -> bool {
         let batch = partition.records.clone().and_then(|at| BatchHeader::read(&frame[at]));
-        let Some(sequence) = batch.as_ref().and_then(Sequence::of) else { return false };
+        let Some(sequence) = batch.as_ref().and_then(sequence_of) else { return false };
         let name = match header.api_version >= PRODUCE_TOPIC_IDS_FROM {
             true => find_topic(self.catalog, true, partition, &mut self.state.last_topic)
                 .map(|topic| topic.name.as_bytes()),

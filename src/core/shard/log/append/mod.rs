@@ -11,13 +11,13 @@ use crate::journal::format::{ENTRY_HEADER_BYTES, RUN_BYTES, Run, RunKind};
 use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::partition::index::RunPlace;
-use crate::partition::producers::{Sequence, SequenceCheck};
+use crate::partition::producers::SequenceCheck;
 use crate::replica::Descriptor;
 use crate::shard::log::Log;
 use crate::shard::log::arrival_times::PRECISION_MS;
 use crate::shard::log::duplicates::{Duplicate, Fingerprint};
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
-use crate::shard::log::gaps::Gaps;
+use crate::shard::log::gaps::{Gaps, sequence_of};
 use crate::shard::log::outcome::{Appended, PendingProduce, ProduceOutcome};
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::request_queue::{ProduceAnswer, QueuedBatch, RequestQueue};
@@ -286,7 +286,7 @@ fn place(
         NONE => partition.log_end(),
         run => Offset(workspace.runs[run as usize].line.last_offset.0 + 1),
     };
-    let sequence = Sequence::of(header);
+    let sequence = sequence_of(header);
     if let Some(sequence) = sequence {
         if partition.is_in_transaction(sequence.producer_id) && batch.pass.is_none() {
             return Fate::Refused(transactions::OUTSIDE);
@@ -495,7 +495,8 @@ fn pop_duplicate(queue: &mut RequestQueue) -> QueuedBatch {
         return batch;
     }
     let fingerprint = Fingerprint::of(&bytes, &mut 0);
-    let duplicate = Duplicate { key: batch.key, fingerprint, answer: batch.answer };
+    let duplicate =
+        Duplicate { key: batch.key, fingerprint, deadline: batch.deadline, answer: batch.answer };
     let answer = ProduceAnswer::Duplicate(Box::new(duplicate));
     QueuedBatch { ack_level: AckLevel::Durable, answer, ..batch }
 }
