@@ -134,6 +134,7 @@ fn run_all(arguments: Arguments) -> ExitCode {
         }
     }
     tell(&total, passed, first.nodes, began);
+    println!("{}", total.deliveries);
     if first.transactions {
         println!("{}", total.transactions);
     }

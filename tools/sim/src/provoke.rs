@@ -3,7 +3,7 @@
 //! Some bugs show in only one ordinary run of dozens, and each change of the core makes that
 //! another one. So a run with a planted bug has much of what the bug needs, and little else.
 
-use crate::base::{Lie, MS, Plan, RARE, SECOND, SEGMENT_BYTES_TINY};
+use crate::base::{Applications, Lie, MS, Plan, RARE, SECOND, SEGMENT_BYTES_TINY};
 
 impl Plan {
     /// Changes the plan so that most seeds find this bug.
@@ -117,6 +117,21 @@ impl Plan {
                 self.producers = 3;
                 self.think = 20 * MS;
                 self.consumer_groups = if self.share_groups == 0 { 3 } else { 0 };
+            }
+            Lie::RepeatsStaleRefusal => {
+                self.applications = Applications { count: 6, expiry: Some(300 * MS) };
+                self.retention_interval = SECOND / 4;
+            }
+            Lie::ForgetsUnknownTopic | Lie::RefusesRunningProducer => self.applications.count = 12,
+            Lie::DeniesAppended | Lie::ComparesNumbersOnly | Lie::ForgetsAppendTime => {
+                // Requests must time out while their batches are written.
+                self.applications.count = 12;
+                self.write = 30 * MS;
+                self.topics = 4;
+            }
+            Lie::ServesEarlierBatch | Lie::EndsEpochEarly => {
+                self.consumers = 3;
+                self.validates_epochs = true;
             }
             Lie::CountsBytesTwice => (self.retained_percent, self.think) = (100, 10 * MS),
             _ if self.lasting.is_on() => self.provoke_while_lasting(lie),

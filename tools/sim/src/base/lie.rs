@@ -235,6 +235,23 @@ pub enum Lie {
     AppendsAnywhere,
     /// A batch that has failed the check of its schemas is appended.
     IgnoresVerdict,
+    /// The first batch after a pause gets the error of an old refusal, and the batches behind it
+    /// are taken.
+    RepeatsStaleRefusal,
+    /// A batch that is refused because its topic doesn't exist holds back no later batch.
+    ForgetsUnknownTopic,
+    /// A batch that is appended and not committed yet is answered with NOT_LEADER_OR_FOLLOWER.
+    DeniesAppended,
+    /// A batch with the numbers of a stored one counts as its duplicate, whatever its records are.
+    ComparesNumbersOnly,
+    /// The answer to a repeated batch lacks its append time.
+    ForgetsAppendTime,
+    /// A topic that was created again refuses the producers that go on with their sequence numbers.
+    RefusesRunningProducer,
+    /// A fetch also gets the batch that ends just before its offset.
+    ServesEarlierBatch,
+    /// A leader epoch is said to end one offset too early.
+    EndsEpochEarly,
 }
 
 impl Lie {
@@ -278,6 +295,16 @@ pub fn acks(lie: Lie, acks: i16) -> i16 {
 pub fn served(lie: Lie, from: i64, batches: &[u8]) -> &[u8] {
     let is_gap = || BatchHeader::read(batches).is_some_and(|first| first.base_offset > from);
     if lie == Lie::StopsAtGap && is_gap() { &[] } else { batches }
+}
+
+/// The offset with which a fetch reaches the node.
+pub fn fetch_offset(lie: Lie, offset: i64) -> i64 {
+    offset - i64::from(lie == Lie::ServesEarlierBatch && offset > 0)
+}
+
+/// The end of a leader epoch that a consumer is told.
+pub fn end_of_epoch(lie: Lie, end: i64) -> i64 {
+    end - i64::from(lie == Lie::EndsEpochEarly)
 }
 
 /// The `retention.bytes` that the node is sent for a new topic. A planted bug halves it.

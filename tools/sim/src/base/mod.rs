@@ -26,7 +26,7 @@ pub use ids::{PartitionId, ShardAddress, name};
 pub use lasting::Lasting;
 pub use lie::Lie;
 pub use options::Options;
-pub use plan::{MS, Plan, RACKS, RARE, SECOND, SEGMENT_BYTES_TINY};
+pub use plan::{Applications, MS, Plan, RACKS, RARE, SECOND, SEGMENT_BYTES_TINY};
 pub use random::Random;
 pub use report::Report;
 pub use tiers::Tiers;

@@ -44,7 +44,10 @@ pub struct Plan {
     /// How many bytes all producers together may send.
     pub produce_bytes_max: u64,
     pub producers: u32,
+    pub applications: Applications,
     pub consumers: u32,
+    /// Whether consumers name leader epochs, and validate their positions at new leaders.
+    pub validates_epochs: bool,
     pub topics: u32,
     /// The percentage of topics that delete old records.
     pub retained_percent: u64,
@@ -133,6 +136,14 @@ pub struct Plan {
     pub retention_interval: u64,
 }
 
+/// The circumstances of the producers that follow the rules of real client libraries.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Applications {
+    pub count: u32,
+    /// `producer.id.expiration.ms` in nanoseconds, if it is short enough to pass within a run.
+    pub expiry: Option<u64>,
+}
+
 /// The circumstances of settling and compaction.
 #[derive(Clone, Debug)]
 pub struct Settling {
@@ -205,7 +216,9 @@ impl Plan {
             fat,
             produce_bytes_max: if fat { random.between(60, 400) << 20 } else { 64 << 20 },
             producers: random.between(1, 6) as u32,
+            applications: Applications::default(),
             consumers: random.between(1, 4) as u32,
+            validates_epochs: false,
             topics: random.between(1, 4) as u32,
             retained_percent: 30,
             consumer_groups: random.pick(&[0, 1, 2]),
@@ -319,6 +332,22 @@ impl Plan {
                 self.settling.topics = 0;
             }
         }
+    }
+
+    /// Adds the clients that follow the rules of real libraries.
+    pub fn with_applications(&mut self, seed: u64) {
+        let mut random = Random::new(seed ^ 0x6170_7073);
+        // Each record of a queue costs several requests.
+        let count = if self.share_groups > 0 { 1 } else { random.between(2, 4) as u32 };
+        let expiry = random.pick(&[300 * MS, SECOND]);
+        // A transactional producer's late batch is only recognised while the producer is known.
+        let expires = random.chance(40) && self.transactions.is_none();
+        self.applications = Applications { count, expiry: expires.then_some(expiry) };
+        if expires {
+            // Producers expire at the checks of retention.
+            self.retention_interval = SECOND / 2;
+        }
+        self.validates_epochs = random.chance(60);
     }
 
     /// Adds transactions over several groups, and takes most other load away.

@@ -11,6 +11,7 @@ pub struct Report {
     /// How many fetches have continued a session.
     pub incremental_fetches: u64,
     pub counts: Counts,
+    pub deliveries: DeliveryCounts,
     pub dense: DenseCounts,
     pub transactions: TransactionCounts,
     pub queues: QueueCounts,
@@ -30,6 +31,7 @@ impl Report {
         self.simulated += other.simulated;
         self.incremental_fetches += other.incremental_fetches;
         self.counts.add(other.counts);
+        self.deliveries.add(other.deliveries);
         self.dense.add(other.dense);
         self.transactions.add(other.transactions);
         self.queues.add(other.queues);
@@ -129,6 +131,20 @@ counts! {
         logins: "logins",
         /// Acknowledged changes of users, ACLs and quotas.
         access_changes: "changes of access",
+    }
+}
+
+counts! {
+    /// What the clients with the rules of real libraries have concluded.
+    DeliveryCounts {
+        delivered: "batches delivered",
+        /// Batches that librdkafka has counted as delivered because a later one was.
+        inferred: "inferred",
+        given_up: "given up",
+        /// How often the next batch has got the numbers of one that was given up.
+        reused: "numbers reused",
+        out_of_order: "out of order",
+        validated: "positions validated",
     }
 }
 

@@ -19,6 +19,7 @@ use crate::disk::dense::Name;
 use crate::kafka::{Asked, FetchedPart, Record, RecordId, Role, Topic, wire};
 use crate::machine::true_wallclock;
 use hutong_core::dense::Block;
+use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 
 /// What compaction has removed so far.
@@ -240,6 +241,9 @@ impl Checker<'_> {
         let Some(next) = records.last().map(|last| last.offset + 1) else { return Ok(from) };
         if next <= from || next > high_watermark {
             return Err(wrong(format!("it ends at {next}, and the log at {high_watermark}")));
+        }
+        if let Some(first) = BatchHeader::read(batches).filter(|first| first.last_offset() < from) {
+            return Err(wrong(format!("its first batch ends at {}", first.last_offset())));
         }
         let consensus = &self.checks.consensus;
         let place = consensus.placement.keys.get(&partition).zip(consensus.group_of(&partition));

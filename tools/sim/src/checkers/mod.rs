@@ -13,7 +13,9 @@
 //! that is used again. `moves` compares the copy of a moving partition with its source, and
 //! `balancer` checks why it moves. `replicas` compares the replicas that clients are told with the
 //! voters of their groups. `trash` checks that a deleted topic is either purged or whole.
-//! `schemas` checks the registry's appends, and that no record passes unchecked.
+//! `schemas` checks the registry's appends, and that no record passes unchecked. `deliveries`
+//! checks what real producers conclude from answers, and `truncation` what consumers conclude from
+//! leader epochs.
 //!
 //! The checks allow these things, because the product promises no more:
 //!
@@ -39,6 +41,7 @@ pub mod balancer;
 pub mod compaction;
 pub mod consensus;
 pub mod deadlines;
+pub mod deliveries;
 pub mod durability;
 pub mod epochs;
 pub mod erasure;
@@ -66,6 +69,7 @@ pub mod service;
 pub mod shares;
 pub mod transactions;
 pub mod trash;
+pub mod truncation;
 pub mod visibility;
 
 use std::collections::BTreeMap;
@@ -81,6 +85,7 @@ use hutong_protocol::model::ids::RaftGroupId;
 pub struct Checks {
     pub access: access::Access,
     pub compaction: compaction::Compaction,
+    pub deliveries: deliveries::Deliveries,
     pub durability: durability::Durability,
     pub epochs: epochs::Epochs,
     pub offsets: offsets::Offsets,
@@ -156,8 +161,10 @@ impl Checks {
         let new = self.offsets.fetched(part)?;
         for fetched in new {
             self.durability.seen(part.partition, &fetched)?;
-            self.idempotence.seen(part.partition, &fetched)?;
-            self.order.seen(part.partition, &fetched)?;
+            if !self.deliveries.covers(fetched.record.producer) {
+                self.idempotence.seen(part.partition, &fetched)?;
+                self.order.seen(part.partition, &fetched)?;
+            }
         }
         Ok(())
     }

@@ -35,21 +35,23 @@ impl Admin {
 
     /// Sets the session timeout of consumer groups. A second group of the new protocol gets
     /// heartbeats of its own.
-    /// In a run with a bucket, the intervals of tiered storage are shortened too.
+    /// The intervals of tiered storage and the expiry of producer ids are shortened too, if the
+    /// run's plan says so.
     fn configure(&mut self, world: &mut World, id: u64) {
         let session = world.plan.modern_session / MS;
-        let settings: [(&str, &str); 2] = [
-            ("group.consumer.session.timeout.ms", &session.to_string()),
-            ("group.consumer.heartbeat.interval.ms", &(session / 3).to_string()),
+        let mut settings = vec![
+            ("group.consumer.session.timeout.ms", session.to_string()),
+            ("group.consumer.heartbeat.interval.ms", (session / 3).to_string()),
         ];
-        let mut request = alter(BROKER, "", &settings);
         if let Some(tiers) = world.plan.bucket {
-            let own: [(&str, &str); 2] = [
-                ("hutong.bucket.pack.ms", &tiers.pack_ms.to_string()),
-                ("hutong.bucket.erase.ms", &tiers.erase_ms.to_string()),
-            ];
-            request = alter(BROKER, "", &[settings, own].concat());
+            settings.push(("hutong.bucket.pack.ms", tiers.pack_ms.to_string()));
+            settings.push(("hutong.bucket.erase.ms", tiers.erase_ms.to_string()));
         }
+        if let Some(expiry) = world.plan.applications.expiry {
+            settings.push(("producer.id.expiration.ms", (expiry / MS).to_string()));
+        }
+        let settings = Vec::from_iter(settings.iter().map(|(name, value)| (*name, value.as_str())));
+        let mut request = alter(BROKER, "", &settings);
         if world.plan.modern_groups > 1 {
             let own = [("consumer.heartbeat.interval.ms", &*(session / 4).to_string())];
             request.resources.extend(alter(GROUP, "modern-1", &own).resources);
@@ -157,7 +159,9 @@ impl Behaviour for Admin {
         let percent = if world.plan.is_brief() { 30 } else { 10 };
         let is_modern = world.plan.modern_groups + world.plan.mixed_groups > 0
             || world.plan.transactions.is_some_and(|load| load.has_members);
-        if (is_modern || world.plan.bucket.is_some()) && !world.configured {
+        let has_settings =
+            is_modern || world.plan.bucket.is_some() || world.plan.applications.expiry.is_some();
+        if has_settings && !world.configured {
             self.configure(world, id);
         } else if world.topics.stale || !world.is_loaded() {
             self.metadata(world, id);

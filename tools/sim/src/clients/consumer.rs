@@ -1,12 +1,13 @@
 //! A consumer: follows the partitions of one shard with long polls, and sometimes reads old records
-//! again. One that is in a rack also reads from the followers there.
+//! again. One that is in a rack also reads from the followers there. Some validate their positions
+//! at each new leader, as Java's consumer and franz-go do (KIP-320).
 
 use std::collections::BTreeMap;
 
 use crate::base::{MS, PartitionId, RACKS};
 use crate::clients::behaviour::{Behaviour, Link, Next};
-use crate::clients::requests::{Fetch, list_offsets};
-use crate::kafka::{EARLIEST, FetchSession, LATEST, Reply};
+use crate::clients::requests::{Fetch, list_offsets, validate};
+use crate::kafka::{EARLIEST, FetchSession, LATEST, LastRead, Reply};
 use crate::world::World;
 
 /// A consumer.
@@ -15,6 +16,19 @@ pub struct Consumer {
     fetch: Fetch,
     positions: BTreeMap<PartitionId, i64>,
     session: FetchSession,
+    /// Whether it names leader epochs in its fetches, and validates its positions.
+    validates: bool,
+    validations: BTreeMap<PartitionId, Validation>,
+}
+
+/// What a consumer knows about the leader epochs of a partition.
+#[derive(Clone, Copy, Debug)]
+struct Validation {
+    read: LastRead,
+    /// The leader epoch in which the consumer has last asked where `read.epoch` ends.
+    asked_in: i32,
+    /// The latest leader epoch in which that was answered.
+    valid_in: i32,
 }
 
 impl Consumer {
@@ -32,7 +46,37 @@ impl Consumer {
             fetch.rack = random.pick(&RACKS);
             fetch.version = fetch.version.max(11);
         }
-        Consumer { fetch, positions: BTreeMap::new(), session: FetchSession::default() }
+        Consumer {
+            fetch,
+            positions: BTreeMap::new(),
+            session: FetchSession::default(),
+            // Fetch names leader epochs from version 9 on.
+            validates: world.plan.validates_epochs && fetch.version >= 9,
+            validations: BTreeMap::new(),
+        }
+    }
+
+    /// The latest leader epoch of a partition that it has seen, in metadata or in a batch.
+    fn current_epoch(&self, world: &World, partition: &PartitionId) -> i32 {
+        let read = self.validations.get(partition).map_or(-1, |known| known.read.epoch);
+        world.topics.leader_epoch(partition).max(read)
+    }
+
+    /// Validates the position in one of these partitions, if that has a new leader epoch. Now and
+    /// then it does so without one, as after a rebalance. Returns whether it has asked.
+    fn validate_one(&mut self, world: &mut World, connection: u64, here: &[PartitionId]) -> bool {
+        for partition in here {
+            let current = self.current_epoch(world, partition);
+            let Some(known) = self.validations.get_mut(partition) else { continue };
+            let is_leader =
+                world.topics.leader(partition) == Some(world.connections[&connection].place);
+            if is_leader && (known.valid_in < current || world.random.chance(1)) {
+                known.asked_in = current;
+                validate(world, connection, *partition, known.read, current);
+                return true;
+            }
+        }
+        false
     }
 }
 
@@ -62,12 +106,16 @@ impl Behaviour for Consumer {
             let at = 1_718_000_000_000 + random.below(world.now / MS + 1) as i64;
             let timestamp = random.pick(&[LATEST, EARLIEST, EARLIEST, at]);
             list_offsets(world, id, &here, timestamp, self.fetch.committed);
-        } else {
+        } else if !self.validate_one(world, id, &here) {
+            let named = here.iter().filter(|_| self.validates);
+            let epochs =
+                named.map(|partition| (*partition, self.current_epoch(world, partition))).collect();
             let from =
                 |partition| (partition, self.positions.get(&partition).copied().unwrap_or(0));
             let wanted: Vec<_> = here.into_iter().map(from).collect();
             let has_session = world.has_fetch_sessions && self.fetch.version >= 7;
-            self.fetch.send(world, id, &wanted, has_session.then_some(&self.session));
+            let session = has_session.then_some(&self.session);
+            self.fetch.send_with_epochs(world, id, &wanted, session, &epochs);
         }
         again
     }
@@ -78,7 +126,17 @@ impl Behaviour for Consumer {
                 self.session = session;
                 self.told(world, *reply);
             }
-            Reply::Fetch(next, _) => {
+            Reply::Validated(partition) => {
+                self.validations
+                    .entry(partition)
+                    .and_modify(|known| known.valid_in = known.asked_in);
+            }
+            Reply::Fetch(next, parts) => {
+                for part in parts.iter().filter(|_| self.validates) {
+                    let Some(read) = part.last_read else { continue };
+                    let first = Validation { read, asked_in: read.epoch, valid_in: read.epoch };
+                    self.validations.entry(part.partition).or_insert(first).read = read;
+                }
                 for (partition, code, offset) in next {
                     self.positions.insert(partition, offset);
                     if code.is_none()

@@ -3,10 +3,12 @@
 //!
 //! `behaviour` has what they have in common, and `requests` the requests that several of them send.
 //! Each other file or folder is a kind of client: `admin`, `operator`, `warden`, `producer`,
-//! `consumer`, `member`, `keyed`, `transactions`, `shares`, `mirror`, `vandal`, `auditor`,
-//! `offset_auditor`, `grower`, `mover`, `prober`, `steward`, `tenant`, `undoer` and `swapper`.
+//! `application`, `consumer`, `member`, `keyed`, `transactions`, `shares`, `mirror`, `vandal`,
+//! `auditor`, `offset_auditor`, `grower`, `mover`, `prober`, `steward`, `tenant`, `undoer` and
+//! `swapper`.
 
 mod admin;
+mod application;
 mod auditor;
 pub mod behaviour;
 mod consumer;
@@ -35,6 +37,7 @@ use std::any::Any;
 use crate::base::{Event, Fault, MS};
 use crate::checkers::access::Fact;
 use crate::clients::admin::Admin;
+use crate::clients::application::Application;
 use crate::clients::auditor::Auditor;
 use crate::clients::behaviour::{Behaviour, Link};
 use crate::clients::consumer::Consumer;
@@ -85,7 +88,10 @@ impl Clients {
     pub fn begin(&mut self, world: &mut World) {
         self.add(Admin::default(), world);
         for number in 0..world.plan.producers {
-            self.add(Producer::new(number, &mut world.random), world);
+            self.add(Producer::new(number, world), world);
+        }
+        for number in 0..world.plan.applications.count {
+            self.add(Application::new(number, &mut world.random), world);
         }
         for _ in 0..world.plan.consumers {
             self.add(Consumer::new(false, world), world);

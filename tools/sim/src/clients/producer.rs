@@ -3,12 +3,10 @@
 
 use std::collections::VecDeque;
 
-use kafka_protocol::messages::{InitProducerIdRequest, ProducerId};
-
-use crate::base::{MS, PartitionId, Random, ShardAddress};
+use crate::base::{MS, PartitionId, ShardAddress};
 use crate::clients::behaviour::{Behaviour, Link, Next};
-use crate::clients::requests::Produce;
-use crate::kafka::{Batch, RecordId, Reply, SentBatch, What, wire};
+use crate::clients::requests::{Produce, ask_producer_id};
+use crate::kafka::{Batch, RecordId, Reply, SentBatch, wire};
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
@@ -55,9 +53,11 @@ struct Unsettled {
 }
 
 impl Producer {
-    /// A producer with random settings.
-    pub fn new(number: u32, random: &mut Random) -> Producer {
-        let idempotent = random.chance(40);
+    /// A producer with random settings. It repeats batches without a time limit, so it is only
+    /// idempotent in runs whose producer ids don't expire.
+    pub fn new(number: u32, world: &mut World) -> Producer {
+        let random = &mut world.random;
+        let idempotent = random.chance(40) && world.plan.applications.expiry.is_none();
         let acks = if idempotent {
             random.pick(&[-1, -1, 5, 3, 1])
         } else {
@@ -125,14 +125,9 @@ impl Producer {
     }
 
     fn ask_id(&mut self, world: &mut World, id: u64) {
-        if std::mem::replace(&mut self.asked_id, true) {
-            return;
+        if !std::mem::replace(&mut self.asked_id, true) {
+            ask_producer_id(world, id);
         }
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(None)
-            .with_producer_id(ProducerId(-1))
-            .with_producer_epoch(-1);
-        world.ask(id, 3, What::InitProducerId, None, &request);
     }
 
     fn send_new(&mut self, world: &mut World, id: u64, target: &Target) {

@@ -1,5 +1,7 @@
 //! The requests that several kinds of clients send.
 
+use std::collections::BTreeMap;
+
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -10,18 +12,23 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
+use kafka_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FindCoordinatorRequest,
-    GroupId, IncrementalAlterConfigsRequest, ListOffsetsRequest, OffsetFetchRequest,
-    ProduceRequest, TopicName,
+    GroupId, IncrementalAlterConfigsRequest, InitProducerIdRequest, ListOffsetsRequest,
+    OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, ProducerId, TopicName,
 };
 use uuid::Uuid;
 
 use crate::base::{MS, PartitionId, lie};
-use crate::kafka::{Batch, FetchSession, Policy, RecordId, SentBatch, Topic, What, text, wire};
+use crate::kafka::{
+    Batch, FetchSession, LastRead, Policy, RecordId, SentBatch, Topic, What, text, wire,
+};
 use crate::world::World;
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::{BatchHeader, Producer};
 use hutong_protocol::kafka::trash_fields::{Deletion, Restore};
 
 /// Kafka's resource types, in ACLs and settings.
@@ -49,8 +56,10 @@ impl Produce {
             .with_timeout_ms(timeout_ms);
         // As in Kafka, a short timeout doesn't fail `acks=1`.
         let timeout_ms = if request.acks == 1 { timeout_ms.max(5000) } else { timeout_ms };
+        let header = BatchHeader::read(&batches[0].records);
+        let is_idempotent = header.is_some_and(|header| header.producer_id >= 0);
         let batches = batches.iter().map(|batch| batch.sent.clone()).collect();
-        let what = What::Produce { acks, batches };
+        let what = What::Produce { acks, batches, is_idempotent };
         world.ask(connection, version, what, Some(timeout_ms as u64 * MS), &request);
     }
 }
@@ -67,6 +76,15 @@ pub fn produce_request(topic: &str, batches: &[Batch]) -> ProduceRequest {
         .with_topic_id(Uuid::from_bytes(batches[0].sent.partition.0))
         .with_partition_data(partitions.collect());
     ProduceRequest::default().with_topic_data(vec![topic])
+}
+
+/// InitProducerId, without a transactional id.
+pub fn ask_producer_id(world: &mut World, connection: u64) {
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(None)
+        .with_producer_id(ProducerId(-1))
+        .with_producer_epoch(-1);
+    world.ask(connection, 3, What::InitProducerId, None, &request);
 }
 
 /// A batch of one record, which may overtake the earlier ones of its producer.
@@ -97,14 +115,26 @@ impl Fetch {
         wanted: &[(PartitionId, i64)],
         session: Option<&FetchSession>,
     ) {
+        self.send_with_epochs(world, connection, wanted, session, &BTreeMap::new());
+    }
+
+    /// Like `send`, and names the current leader epochs of some partitions.
+    pub fn send_with_epochs(
+        self,
+        world: &mut World,
+        connection: u64,
+        wanted: &[(PartitionId, i64)],
+        session: Option<&FetchSession>,
+        epochs: &BTreeMap<PartitionId, i32>,
+    ) {
         let Fetch { version, wait_ms, bytes_max, committed, rack } = self;
         let wanted = by_topic(wanted, |(partition, _)| *partition);
         let topics = wanted.iter().map(|wanted| {
-            let partitions = wanted.iter().map(|((_, number), offset)| {
+            let partitions = wanted.iter().map(|(partition, offset)| {
                 FetchPartition::default()
-                    .with_partition(*number)
-                    .with_current_leader_epoch(-1)
-                    .with_fetch_offset(*offset)
+                    .with_partition(partition.1)
+                    .with_current_leader_epoch(epochs.get(partition).copied().unwrap_or(-1))
+                    .with_fetch_offset(lie::fetch_offset(world.lie, *offset))
                     .with_partition_max_bytes(bytes_max)
             });
             let (topic, first) =
@@ -124,9 +154,32 @@ impl Fetch {
             .with_topics(topics.collect());
         let session = session.map(|session| session.shorten(connection, &mut request));
         let wait = wait_ms as u64 * MS;
-        let what = What::Fetch { wanted: wanted.concat(), wait, committed, rack, session };
+        let has_epochs = !epochs.is_empty();
+        let what =
+            What::Fetch { wanted: wanted.concat(), wait, committed, rack, session, has_epochs };
         world.ask(connection, version, what, Some(wait), &request);
     }
+}
+
+/// OffsetForLeaderEpoch, by a consumer that knows of the leader epoch `current`.
+pub fn validate(
+    world: &mut World,
+    connection: u64,
+    partition: PartitionId,
+    read: LastRead,
+    current: i32,
+) {
+    let wanted = OffsetForLeaderPartition::default()
+        .with_partition(partition.1)
+        .with_current_leader_epoch(current)
+        .with_leader_epoch(read.epoch);
+    let topic = OffsetForLeaderTopic::default()
+        .with_topic(topic_of(world, &partition))
+        .with_partitions(vec![wanted]);
+    let request = OffsetForLeaderEpochRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_topics(vec![topic]);
+    world.ask(connection, 4, What::Validate { partition, read }, Some(0), &request);
 }
 
 /// ListOffsets.

@@ -1,8 +1,8 @@
 //! Writes to one name all the time, while the topics behind it are deleted, created again, restored
 //! in place of each other and renamed.
 //!
-//! Other clients leave these topics alone, because a request by name may reach any of them. This
-//! one looks at the cluster's catalog for what has come of its requests.
+//! A request by name may reach any of these topics, so only applications share them. This client
+//! looks at the cluster's catalog for what has come of its requests.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,8 @@ use crate::world::World;
 use hutong_protocol::kafka::trash_fields::{Deletion, Replaced, Restore};
 use hutong_protocol::model::ids::TopicId;
 
-const NAME: &str = "swapped";
+/// The name that the topics take from each other.
+pub const NAME: &str = "swapped";
 /// The number by which the checkers know this client's records.
 const PRODUCER: u32 = 900_002;
 const TIMEOUT_MS: i32 = 1000;

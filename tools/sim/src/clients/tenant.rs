@@ -1,7 +1,7 @@
 //! Creates and deletes a topic of the same name again and again, each time with another retention.
 //! It writes to that name all the time, wherever any node has last seen a leader.
 //!
-//! Other clients leave these topics alone, because a request by name may reach any of them.
+//! A request by name may reach any of these topics, so only applications share them.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -17,7 +17,8 @@ use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::trash_fields::Deletion;
 
-const NAME: &str = "reused";
+/// The name of all its topics.
+pub const NAME: &str = "reused";
 const PARTITIONS: usize = 3;
 /// The number by which the checkers know this client's records.
 const PRODUCER: u32 = 900_001;

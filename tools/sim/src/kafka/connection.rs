@@ -6,11 +6,12 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use crate::base::{PartitionId, ShardAddress};
+use crate::kafka::deliveries::{Attempt, Outcome};
 use crate::kafka::fetch_session::FetchSession;
 use crate::kafka::groups::{OwnedPartitions, Speaker};
 use crate::kafka::shares::{Delivery, ShareAsk};
-use crate::kafka::transactions::{Answer, Question};
-use crate::kafka::wire::{FetchedPart, SentBatch};
+use crate::kafka::transactions::{Answer, Question, Step};
+use crate::kafka::wire::{FetchedPart, LastRead, SentBatch};
 use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::frame::next_frame;
@@ -27,6 +28,12 @@ pub enum What {
     Produce {
         acks: i16,
         batches: Vec<SentBatch>,
+        is_idempotent: bool,
+    },
+    /// A Produce request of an application, for the topic with this name.
+    Deliver {
+        topic: String,
+        attempts: Vec<Attempt>,
     },
     Fetch {
         wanted: Vec<(PartitionId, i64)>,
@@ -35,6 +42,13 @@ pub enum What {
         committed: bool,
         rack: &'static str,
         session: Option<FetchSession>,
+        /// Whether it names the current leader epochs of its partitions.
+        has_epochs: bool,
+    },
+    /// OffsetForLeaderEpoch, for the epoch of the last batch that a consumer has read.
+    Validate {
+        partition: PartitionId,
+        read: LastRead,
     },
     ListOffsets {
         wanted: Vec<PartitionId>,
@@ -65,8 +79,8 @@ pub enum What {
     },
     /// Makes a mirror topic an ordinary one.
     Promote,
-    /// A request of the `tenant`, the `swapper`, the `undoer` or the `grower`. They read the
-    /// responses themselves, or look at the catalog.
+    /// A request of the `tenant`, the `swapper`, the `undoer`, the `grower` or an `application`.
+    /// They read the responses themselves, or look at the catalog.
     Reuse,
     /// A request to move a partition, or to switch its uploads. The catalog shows what has come of
     /// it.
@@ -142,6 +156,18 @@ pub struct Circumstances {
     pub is_beyond_end: bool,
 }
 
+impl What {
+    /// Whether the request has batches of an idempotent producer.
+    pub fn is_idempotent(&self) -> bool {
+        match self {
+            What::Produce { is_idempotent, .. } => *is_idempotent,
+            What::Deliver { .. } => true,
+            What::Transaction(question) => matches!(question.step, Step::Produce(_)),
+            _ => false,
+        }
+    }
+}
+
 impl Asked {
     /// Checks that the response has no error, or one of these.
     pub fn allow(&self, code: ErrorCode, allowed: &[&[ErrorCode]]) -> Result<(), String> {
@@ -157,6 +183,10 @@ impl Asked {
 pub enum Reply {
     /// The error code and base offset of each batch.
     Produce(Vec<(SentBatch, ErrorCode, i64)>),
+    /// The answers to an application's request with this correlation id.
+    Delivered { correlation: i32, outcomes: Vec<Outcome> },
+    /// A leader has confirmed a consumer's position in this partition.
+    Validated(PartitionId),
     /// The error code of each partition, and the offset at which to continue.
     Fetch(Vec<(PartitionId, ErrorCode, i64)>, Vec<FetchedPart>),
     /// The session for the next fetch, and the reply to this one.
@@ -210,6 +240,8 @@ pub struct Connection {
     /// Whether the node may close the connection. It does that if it refuses a request that has no
     /// response, or if a request has waited for a shard that doesn't serve clients.
     pub may_be_closed: bool,
+    /// Whether a batch of an idempotent producer has got an error here.
+    pub has_refusal: bool,
     /// Whether the client has closed it behind the requests that are still on their way.
     pub is_half_closed: bool,
     pub paused: bool,

@@ -27,6 +27,7 @@ pub struct FetchSession {
 struct Known {
     name: (TopicName, Uuid, i32),
     offset: i64,
+    leader_epoch: i32,
     told: Option<PartitionData>,
 }
 
@@ -40,8 +41,12 @@ impl FetchSession {
                 let known =
                     old.iter().position(|known| known.name == name).map(|at| old.remove(at));
                 let offset = asked.fetch_offset;
-                let is_changed = known.as_ref().is_none_or(|known| known.offset != offset);
-                partitions.push(Known { name, offset, told: known.and_then(|known| known.told) });
+                let leader_epoch = asked.current_leader_epoch;
+                let is_changed = known.as_ref().is_none_or(|known| {
+                    known.offset != offset || known.leader_epoch != leader_epoch
+                });
+                let told = known.and_then(|known| known.told);
+                partitions.push(Known { name, offset, leader_epoch, told });
                 is_changed
             });
         }

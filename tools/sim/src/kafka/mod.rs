@@ -2,10 +2,11 @@
 //!
 //! `wire` encodes frames and records. `topics` has the topics that clients know. `connection` has
 //! the requests that are under way, and their replies. `fetch_session`, `groups`, `shares` and
-//! `transactions` have the data of those parts of the protocol. `policies` knows what a topic may
-//! delete.
+//! `transactions` have the data of those parts of the protocol, and `deliveries` those of
+//! idempotent producers. `policies` knows what a topic may delete.
 
 mod connection;
+pub mod deliveries;
 mod fetch_session;
 mod groups;
 mod policies;
@@ -22,4 +23,6 @@ pub use groups::{
 pub use policies::{Policies, Policy};
 pub use topics::{Keyed, Topic, Topics};
 pub use transactions::{Answer, Epoch, Gain, Grant, Question, Reaction, Sender, Source, Step};
-pub use wire::{Batch, Fetched, FetchedPart, Record, RecordId, Role, SentBatch, response, text};
+pub use wire::{
+    Batch, Fetched, FetchedPart, LastRead, Record, RecordId, Role, SentBatch, response, text,
+};

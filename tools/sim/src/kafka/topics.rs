@@ -133,6 +133,12 @@ impl Topics {
         *self.by_id(&partition.0)?.leaders.get(partition.1 as usize)?
     }
 
+    /// The latest leader epoch that a Metadata response has told for a partition, or -1.
+    pub fn leader_epoch(&self, partition: &PartitionId) -> i32 {
+        let topic = self.by_id(&partition.0);
+        topic.and_then(|topic| topic.terms.get(partition.1 as usize).copied()).unwrap_or(-1)
+    }
+
     /// Whether a topic's records must still exist.
     pub fn is_live(&self, id: &[u8; 16]) -> bool {
         self.by_id(id).is_some_and(|topic| !topic.doomed)

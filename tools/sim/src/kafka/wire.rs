@@ -69,6 +69,25 @@ pub struct FetchedPart {
     pub end: i64,
     pub log_start: i64,
     pub records: Vec<Fetched>,
+    /// The last batch, if there is one.
+    pub last_read: Option<LastRead>,
+}
+
+/// The last batch that a consumer has read from a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct LastRead {
+    /// The leader epoch of the batch.
+    pub epoch: i32,
+    /// The offset behind the batch.
+    pub end: i64,
+}
+
+impl LastRead {
+    /// The last of these batches.
+    pub fn of(batches: &[u8]) -> Option<LastRead> {
+        let (_, last) = record_batch::batches(batches).last()?;
+        Some(LastRead { epoch: last.leader_epoch, end: last.last_offset() + 1 })
+    }
 }
 
 /// Any record, with all that must stay the same wherever it is stored.
@@ -79,6 +98,8 @@ pub struct Record {
     /// The checksum of its value. A tombstone has none.
     pub value: Option<u32>,
     pub timestamp: i64,
+    /// Whether the leader has set the timestamp.
+    pub has_append_time: bool,
     /// The time from the record's `hutong.deliver.at` header, before which it must not be
     /// delivered.
     pub due: Option<i64>,
@@ -281,6 +302,7 @@ fn next_stored(rest: &mut &[u8], header: &BatchHeader) -> Option<Record> {
         value: field(&mut record)?.map(checksum),
         due: due_in(record),
         timestamp: if header.append_time() { header.max_timestamp } else { created },
+        has_append_time: header.append_time(),
         role,
         batch_offset: header.base_offset,
         producer: Producer { id, epoch, base_sequence },

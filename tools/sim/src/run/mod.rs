@@ -138,6 +138,7 @@ impl Run {
                 cut_at = self.world.now + random.around(pause);
             }
         }
+        self.world.checker().check_deliveries()?;
         if let Some(backup) = self.backup {
             backup.restore(&mut self.world).map_err(|why| format!("after a restore: {why}"))?;
         }

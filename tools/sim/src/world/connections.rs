@@ -92,6 +92,13 @@ impl World {
         self.send(id, correlation, frame);
     }
 
+    /// Lets the next requests of a connection arrive after about this time.
+    pub fn hold_up(&mut self, id: u64, mean: u64) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let until = self.now + self.random.around(mean);
+        connection.last_request_at = connection.last_request_at.max(until);
+    }
+
     /// Sends any bytes.
     pub fn send(&mut self, id: u64, correlation: i32, frame: Bytes) {
         let delay = self.random.around(MS / 10);

@@ -275,6 +275,9 @@ fn new_plan(options: &Options, random: &mut Random) -> Plan {
     if options.lasting.is_on() {
         plan.with_lasting(options.lasting, random);
     }
+    if options.lie == Lie::Honest {
+        plan.with_applications(options.seed);
+    }
     plan.provoke(options.lie);
     // More groups would only cost time in the search for a planted bug. And the backup of a single
     // node in a run with transactions only copies the first groups.

@@ -631,3 +631,60 @@ mod moves {
         breaks(with_moves(large_journals(1)), Lie::CutsThroughMoves, 41, "of the moved key");
     }
 }
+
+/// Bugs that mislead the producers and consumers of real client libraries.
+mod deliveries {
+    use super::*;
+
+    /// In these runs, a name passes from one topic to another.
+    fn reused_names() -> Options {
+        Options { trash: true, ..large_journals(1) }
+    }
+
+    #[test]
+    fn taking_a_batch_behind_a_stale_refusal() {
+        breaks(large_journals(1), Lie::RepeatsStaleRefusal, 1, "a refused batch is passed over");
+    }
+
+    #[test]
+    #[ignore = "takes long"]
+    fn taking_a_batch_behind_one_whose_topic_was_unknown() {
+        breaks(reused_names(), Lie::ForgetsUnknownTopic, 1, "a refused batch is passed over");
+    }
+
+    #[test]
+    #[ignore = "takes long"]
+    fn saying_not_written_of_an_appended_batch() {
+        breaks(large_journals(1), Lie::DeniesAppended, 1, "was answered 'not written'");
+    }
+
+    #[test]
+    #[ignore = "takes long"]
+    fn taking_other_records_for_a_duplicate() {
+        breaks(large_journals(1), Lie::ComparesNumbersOnly, 1, "an offset with other records");
+    }
+
+    #[test]
+    #[ignore = "takes long"]
+    fn answering_a_duplicate_without_its_append_time() {
+        breaks(large_journals(1), Lie::ForgetsAppendTime, 1, "lacks the stored append time");
+    }
+
+    #[test]
+    #[ignore = "takes long"]
+    fn ending_a_producer_whose_topic_was_created_again() {
+        breaks(reused_names(), Lie::RefusesRunningProducer, 1, "a healthy producer");
+    }
+
+    #[test]
+    #[ignore = "takes long"]
+    fn serving_a_batch_that_ends_before_the_fetch_offset() {
+        breaks(large_journals(1), Lie::ServesEarlierBatch, 1, "its first batch ends at");
+    }
+
+    #[test]
+    #[ignore = "takes long"]
+    fn ending_an_epoch_below_what_was_read() {
+        breaks(large_journals(1), Lie::EndsEpochEarly, 1, "truncation:");
+    }
+}

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::base::{Lie, MS, SECOND, ShardAddress};
 use crate::clients::transactions::requests;
-use crate::kafka::{Answer, Asked, Gain, Question, Reaction, Sender, Step, What};
+use crate::kafka::{Answer, Asked, Batch, Gain, Question, Reaction, Sender, SentBatch, Step, What};
 use crate::world::World;
 
 /// The requests that a producer has under way.
@@ -25,6 +25,8 @@ struct Call {
     step: Step,
     /// The connection and the correlation id of the request that is under way.
     sent: Option<(u64, i32)>,
+    /// The connection on which its last request was answered, unless another one was sent since.
+    answered_on: Option<u64>,
     /// When the request is sent, or sent again.
     due: u64,
     retries: u64,
@@ -38,7 +40,7 @@ impl Calls {
 
     /// Begins these steps side by side, and forgets the earlier ones.
     pub fn begin(&mut self, steps: Vec<Step>) {
-        let call = |step| Call { step, sent: None, due: 0, retries: 0 };
+        let call = |step| Call { step, sent: None, answered_on: None, due: 0, retries: 0 };
         self.calls = steps.into_iter().map(call).collect();
     }
 
@@ -144,9 +146,7 @@ impl Calls {
             && (world.random.chance(load.late_percent) || skips_wait(world, &step));
         if is_late {
             let mean = world.random.pick(&[4 * world.plan.write, 100 * MS, 500 * MS]);
-            let connection = world.connections.get_mut(&id)?;
-            let until = world.now + world.random.around(mean);
-            connection.last_request_at = connection.last_request_at.max(until);
+            world.hold_up(id, mean);
         }
         if world.random.below(1000) < load.crash_permille {
             let node = if world.random.chance(70) { place.node } else { world.random_node() };
@@ -161,6 +161,7 @@ impl Calls {
             self.abandon(world, id);
         }
         call.sent = Some((id, correlation));
+        call.answered_on = None;
         call.due = world.now + world.random.pick(&[SECOND / 2, 2 * SECOND, 15 * SECOND]);
         Some(())
     }
@@ -170,8 +171,11 @@ impl Calls {
         let waits = |call: &Call| call.sent.is_some_and(|sent| sent.1 == answer.correlation);
         let at = self.calls.iter().position(waits)?;
         let mut call = self.calls.remove(at);
-        call.sent = None;
+        call.answered_on = call.sent.take().map(|(connection, _)| connection);
         call.due = 0;
+        if !by.is_modern {
+            self.infer_delivery(&call, &answer.gain);
+        }
         let goes_on = match (&mut call.step, &answer.gain) {
             (Step::Produce(batches), Gain::Stored(stored)) => {
                 batches.retain(|batch| !stored.contains(&batch.sent.partition));
@@ -189,8 +193,28 @@ impl Calls {
             Reaction::Retry => self.retry(world, &mut call),
             _ => return Some(call.step),
         }
-        self.calls.insert(at, call);
+        self.calls.insert(at.min(self.calls.len()), call);
         None
+    }
+
+    /// Counts a success for the earlier batches of the same partitions that were refused on the
+    /// same connection. librdkafka does that, and speaks version 1 of transactions.
+    fn infer_delivery(&mut self, later: &Call, gain: &Gain) {
+        let (Step::Produce(taken), Gain::Stored(stored)) = (&later.step, gain) else { return };
+        let is_passed = |earlier: &Batch| {
+            let SentBatch { partition, first, .. } = earlier.sent;
+            stored.contains(&partition)
+                && taken
+                    .iter()
+                    .any(|batch| batch.sent.partition == partition && batch.sent.first > first)
+        };
+        self.calls.retain_mut(|call| {
+            let Step::Produce(batches) = &mut call.step else { return true };
+            if call.answered_on == later.answered_on {
+                batches.retain(|batch| !is_passed(batch));
+            }
+            !batches.is_empty()
+        });
     }
 }
 

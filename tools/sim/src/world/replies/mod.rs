@@ -1,8 +1,10 @@
 //! Decodes the node's responses, checks them, and makes the replies for the clients.
 //!
 //! `groups`, `shares` and `transactions` read the responses of these parts of the protocol.
-//! `replicas` reads the replicas in Metadata responses.
+//! `deliveries` reads the answers to applications, and `replicas` the replicas in Metadata
+//! responses.
 
+mod deliveries;
 mod groups;
 mod replicas;
 mod shares;
@@ -13,14 +15,16 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{
     CreateTopicsResponse, DeleteRecordsResponse, DeleteTopicsResponse, FetchResponse,
     IncrementalAlterConfigsResponse, InitProducerIdResponse, ListOffsetsResponse, MetadataResponse,
-    ProduceResponse,
+    OffsetForLeaderEpochResponse, ProduceResponse,
 };
 
 use crate::base::{MS, PartitionId, SECOND, ShardAddress, lie, name};
 use crate::checkers::durability::Acknowledged;
 use crate::checkers::transactions::isolation;
-use crate::checkers::{deadlines, responses};
-use crate::kafka::{Asked, EARLIEST, FetchedPart, LATEST, Reply, SentBatch, What, response, wire};
+use crate::checkers::{deadlines, responses, truncation};
+use crate::kafka::{
+    Asked, EARLIEST, FetchedPart, LATEST, LastRead, Reply, SentBatch, What, response, wire,
+};
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::MIRROR_ACKS;
@@ -43,6 +47,11 @@ impl World {
     pub fn answered(&mut self, id: u64, frame: &Bytes) -> Result<Option<Asked>, String> {
         let Some(connection) = self.connections.get_mut(&id) else { return Ok(None) };
         let asked = responses::given_out(connection, frame)?;
+        if asked.what.is_idempotent() && !connection.has_refusal {
+            let produced: ProduceResponse = response(asked.version, frame)?;
+            let mut parts = produced.responses.iter().flat_map(|topic| &topic.partition_responses);
+            connection.has_refusal = parts.any(|part| part.error_code != 0);
+        }
         deadlines::given_out(&asked, self.now, self.plan.drift, self.is_excused(id, &asked))?;
         self.trace.event(self.now, &[9, id, asked.correlation as u64], || {
             format!("  connection {id} is answered: {:.120?}", asked.what)
@@ -93,8 +102,14 @@ impl World {
     ) -> Result<Reply, String> {
         let version = asked.version;
         match &asked.what {
-            What::Produce { acks, batches } => {
+            What::Produce { acks, batches, .. } => {
                 self.produced(asked, *acks, batches, &response(version, frame)?)
+            }
+            What::Deliver { topic, attempts } => {
+                self.read_outcomes(asked, topic, attempts, &response(version, frame)?)
+            }
+            What::Validate { partition, read } => {
+                self.validated(asked, partition, *read, &response(version, frame)?)
             }
             What::Mirror { partition, acks } => {
                 self.mirrored(asked, partition, *acks, &response(version, frame)?)
@@ -248,7 +263,8 @@ impl World {
             let is_checked = self.topics.by_id(&batch.partition.0).is_some_and(|to| to.is_checked);
             match code {
                 ErrorCode::NONE | ErrorCode::REQUEST_TIMED_OUT => {}
-                // Only a producer that got no response for an earlier batch gets this error.
+                // These producers may lose batches that were acknowledged at a weak level.
+                // `deliveries` checks the cause of this error for applications.
                 ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {}
                 ErrorCode::INVALID_RECORD if lacks_keys => {}
                 ErrorCode::INVALID_RECORD | ErrorCode::NOT_ENOUGH_REPLICAS if is_checked => {}
@@ -320,7 +336,7 @@ impl World {
     }
 
     fn fetched(&mut self, asked: &Asked, response: &FetchResponse) -> Result<Reply, String> {
-        let &What::Fetch { ref wanted, wait, committed, rack, .. } = &asked.what else {
+        let &What::Fetch { ref wanted, wait, committed, rack, has_epochs, .. } = &asked.what else {
             unreachable!("it is the answer to a fetch")
         };
         let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
@@ -349,6 +365,7 @@ impl World {
                 log_start: part.log_start_offset,
                 // The checks of these records allow no gaps.
                 records: if has_gaps { Vec::new() } else { wire::records(batches)? },
+                last_read: LastRead::of(batches),
             };
             let code = self.fetch_error(asked, partition, rack, part)?;
             quiet &= code.is_none() && batches.is_empty();
@@ -375,6 +392,10 @@ impl World {
                 {
                     self.checks.visibility.fetched(Some(asked.place.node), &checked)?;
                     checked.log_start
+                }
+                ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::UNKNOWN_LEADER_EPOCH if has_epochs => {
+                    self.topics.stale = true;
+                    *from
                 }
                 _ => {
                     self.allowed(asked, &partition.0, code)
@@ -428,6 +449,30 @@ impl World {
         }
         self.report.racks.sent += u64::from(self.plan.rack_of(to) == rack);
         Ok(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+    }
+
+    fn validated(
+        &mut self,
+        asked: &Asked,
+        partition: &PartitionId,
+        read: LastRead,
+        response: &OffsetForLeaderEpochResponse,
+    ) -> Result<Reply, String> {
+        let part = response.topics.iter().flat_map(|topic| &topic.partitions).next();
+        let part = part.ok_or("responses: no partition in OffsetForLeaderEpoch")?;
+        match ErrorCode(part.error_code) {
+            ErrorCode::NONE => {
+                let end = lie::end_of_epoch(self.lie, part.end_offset);
+                truncation::told(partition, read, part.leader_epoch, end)?;
+                self.report.deliveries.validated += 1;
+                return Ok(Reply::Validated(*partition));
+            }
+            ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::UNKNOWN_LEADER_EPOCH => {
+                self.topics.stale = true;
+            }
+            code => self.allowed(asked, &partition.0, code)?,
+        }
+        Ok(Reply::Done)
     }
 
     fn check_empty_answer(&self, asked: &Asked, wait: u64) -> Result<(), String> {
