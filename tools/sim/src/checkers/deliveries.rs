@@ -1,6 +1,6 @@
 //! Checks that all is true which the producers of real client libraries conclude from answers:
 //!
-//! - No batch is taken while an earlier one on its connection is refused and will be sent again.
+//! - No batch is taken while an earlier one of its producer isn't stored and will be sent again.
 //! - A batch isn't stored by attempts that were all answered "not written".
 //! - A success names an offset that has the batch's own records. Only a stored batch that can't be
 //!   read any more may be mistaken for another one with the same numbers.

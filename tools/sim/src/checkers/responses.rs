@@ -31,11 +31,7 @@ pub fn closed(connection: &Connection) -> Result<(), String> {
     if connection.in_the_middle() {
         return Err("responses: a connection is closed in the middle of one".into());
     }
-    // A node may close the connection in place of taking a batch behind a refused one. The refusal
-    // may still wait behind an earlier response.
-    let batches = connection.awaiting.iter().filter(|asked| asked.what.is_idempotent()).count();
-    let may_overtake = batches + usize::from(connection.has_refusal) > 1;
-    if !connection.vandal && !connection.may_be_closed && !may_overtake {
+    if !connection.vandal && !connection.may_be_closed {
         return Err(format!(
             "responses: a connection is closed though its client did nothing wrong; it waits for \
              {:?}",

@@ -10,7 +10,7 @@ use crate::kafka::deliveries::{Attempt, Outcome};
 use crate::kafka::fetch_session::FetchSession;
 use crate::kafka::groups::{OwnedPartitions, Speaker};
 use crate::kafka::shares::{Delivery, ShareAsk};
-use crate::kafka::transactions::{Answer, Question, Step};
+use crate::kafka::transactions::{Answer, Question};
 use crate::kafka::wire::{FetchedPart, LastRead, SentBatch};
 use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -156,18 +156,6 @@ pub struct Circumstances {
     pub is_beyond_end: bool,
 }
 
-impl What {
-    /// Whether the request has batches of an idempotent producer.
-    pub fn is_idempotent(&self) -> bool {
-        match self {
-            What::Produce { is_idempotent, .. } => *is_idempotent,
-            What::Deliver { .. } => true,
-            What::Transaction(question) => matches!(question.step, Step::Produce(_)),
-            _ => false,
-        }
-    }
-}
-
 impl Asked {
     /// Checks that the response has no error, or one of these.
     pub fn allow(&self, code: ErrorCode, allowed: &[&[ErrorCode]]) -> Result<(), String> {
@@ -240,8 +228,6 @@ pub struct Connection {
     /// Whether the node may close the connection. It does that if it refuses a request that has no
     /// response, or if a request has waited for a shard that doesn't serve clients.
     pub may_be_closed: bool,
-    /// Whether a batch of an idempotent producer has got an error here.
-    pub has_refusal: bool,
     /// Whether the client has closed it behind the requests that are still on their way.
     pub is_half_closed: bool,
     pub paused: bool,

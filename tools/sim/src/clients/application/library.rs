@@ -44,6 +44,11 @@ impl Library {
         self == Library::Java
     }
 
+    /// Whether it ignores metadata with an older leader epoch than it has seen.
+    pub fn knows_leader_epochs(self) -> bool {
+        self != Library::Kafkajs
+    }
+
     /// Whether it repeats a batch only when no other batch of the partition is in flight.
     pub fn retries_one_by_one(self) -> bool {
         self == Library::Java

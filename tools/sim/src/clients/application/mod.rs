@@ -186,7 +186,7 @@ impl Application {
         }
         for part in topic.partitions.iter().filter(|part| part.leader_id.0 >= 0) {
             if let Some(queue) = process.queues.get_mut(part.partition_index as usize) {
-                queue.leader = Some(ShardAddress::of_broker(part.leader_id.0));
+                queue.follow(ShardAddress::of_broker(part.leader_id.0), part.leader_epoch);
             }
         }
     }

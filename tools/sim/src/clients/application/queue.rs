@@ -19,8 +19,9 @@ const BACKOFF: u64 = 50 * MS;
 pub struct Queue {
     library: Library,
     partition: i32,
-    /// The shard that the last Metadata response has named.
+    /// The leader and its epoch, as far as Metadata responses have told them.
     pub leader: Option<ShardAddress>,
+    leader_epoch: i32,
     /// The numbers of the next new batch.
     next: Producer,
     /// The batches that are neither delivered nor given up, the oldest first.
@@ -46,8 +47,8 @@ struct Held {
     is_in_flight: bool,
     /// How many batches were made after it.
     later: usize,
-    /// Whether a later batch was sent over another connection while this one was open.
-    may_be_overtaken: bool,
+    /// Whether its last attempt left while an earlier batch was in flight to another shard.
+    overtakes: bool,
 }
 
 impl Queue {
@@ -57,12 +58,21 @@ impl Queue {
             library,
             partition,
             leader: None,
+            leader_epoch: -1,
             next: Producer { id: producer_id, epoch: 0, base_sequence: 0 },
             held: VecDeque::new(),
             retry_at: None,
             is_recovering: true,
             has_failed: false,
             has_reused_numbers: false,
+        }
+    }
+
+    /// A Metadata response names this leader.
+    pub fn follow(&mut self, leader: ShardAddress, epoch: i32) {
+        if epoch >= self.leader_epoch || !self.library.knows_leader_epochs() {
+            self.leader = Some(leader);
+            self.leader_epoch = epoch;
         }
     }
 
@@ -103,7 +113,7 @@ impl Queue {
             connection: None,
             is_in_flight: false,
             later: 0,
-            may_be_overtaken: false,
+            overtakes: false,
         });
     }
 
@@ -150,10 +160,9 @@ impl Queue {
             return None;
         }
         self.retry_at = None;
-        for earlier in self.held.range_mut(..at) {
-            earlier.may_be_overtaken |= earlier.connection != Some(connection);
-        }
+        let overtakes = self.in_flight().any(|earlier| earlier.connection != Some(connection));
         let held = &mut self.held[at];
+        held.overtakes = overtakes;
         if self.library.dates_retries_anew() {
             held.timestamp = world.timestamp(self.leader.unwrap_or_default().node);
         }
@@ -206,20 +215,17 @@ impl Queue {
     }
 
     fn delivered(&mut self, world: &mut World, at: usize) {
-        let delivered = self.held.remove(at).expect("it was just found");
+        self.held.remove(at);
         self.is_recovering = false;
         world.report.deliveries.delivered += 1;
         // After a failure for good, the earlier batches aren't sent again.
         if self.has_failed {
             return;
         }
-        let is_inferred = self.library.infers_delivery();
         for earlier in self.held.range(..at) {
-            if is_inferred || earlier.connection == delivered.connection {
-                world.checks.deliveries.passed(earlier.attempt.batch, world.now);
-            }
+            world.checks.deliveries.passed(earlier.attempt.batch, world.now);
         }
-        if is_inferred {
+        if self.library.infers_delivery() {
             world.report.deliveries.inferred += at as u64;
             self.held.drain(..at);
         }
@@ -228,9 +234,7 @@ impl Queue {
     /// OUT_OF_ORDER_SEQUENCE_NUMBER ends librdkafka's producer or its transaction. So a producer
     /// may only get it if it has left a gap itself, or has reused numbers.
     fn out_of_order(&mut self, world: &mut World, at: usize) {
-        let has_cause = self.has_failed
-            || self.has_reused_numbers
-            || self.held.range(..=at).any(|held| held.may_be_overtaken);
+        let has_cause = self.has_failed || self.has_reused_numbers || self.held[at].overtakes;
         if !has_cause {
             world.checks.deliveries.refused_without_cause(self.held[at].attempt.batch, world.now);
         }

@@ -47,11 +47,6 @@ impl World {
     pub fn answered(&mut self, id: u64, frame: &Bytes) -> Result<Option<Asked>, String> {
         let Some(connection) = self.connections.get_mut(&id) else { return Ok(None) };
         let asked = responses::given_out(connection, frame)?;
-        if asked.what.is_idempotent() && !connection.has_refusal {
-            let produced: ProduceResponse = response(asked.version, frame)?;
-            let mut parts = produced.responses.iter().flat_map(|topic| &topic.partition_responses);
-            connection.has_refusal = parts.any(|part| part.error_code != 0);
-        }
         deadlines::given_out(&asked, self.now, self.plan.drift, self.is_excused(id, &asked))?;
         self.trace.event(self.now, &[9, id, asked.correlation as u64], || {
             format!("  connection {id} is answered: {:.120?}", asked.what)
@@ -255,6 +250,7 @@ impl World {
         let level = AckLevel::from_acks(acks, AckLevel::Durable, AckLevel::Durable);
         let mut outcomes = Vec::new();
         let is_clock_behind = self.hosts[asked.place.node].clock_behind_until > asked.sent_at;
+        let is_idempotent = matches!(asked.what, What::Produce { is_idempotent: true, .. });
         for batch in batches {
             let (code, offset) =
                 self.stored(asked, batch, level.unwrap_or(AckLevel::Durable), response)?;
@@ -263,9 +259,10 @@ impl World {
             let is_checked = self.topics.by_id(&batch.partition.0).is_some_and(|to| to.is_checked);
             match code {
                 ErrorCode::NONE | ErrorCode::REQUEST_TIMED_OUT => {}
-                // These producers may lose batches that were acknowledged at a weak level.
-                // `deliveries` checks the cause of this error for applications.
-                ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {}
+                // The batch leaves a gap. An earlier one was refused, or was lost after a weak
+                // acknowledgement.
+                ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER | ErrorCode::NOT_ENOUGH_REPLICAS
+                    if is_idempotent => {}
                 ErrorCode::INVALID_RECORD if lacks_keys => {}
                 ErrorCode::INVALID_RECORD | ErrorCode::NOT_ENOUGH_REPLICAS if is_checked => {}
                 ErrorCode::INVALID_TIMESTAMP if is_clock_behind => {}
