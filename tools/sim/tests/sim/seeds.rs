@@ -82,6 +82,7 @@ fn fixed_seeds_of_three_nodes_pass_and_run_the_same_each_time() {
     let mut total = runs_the_same_twice(nodes(3), 1);
     total.add(&all_pass(nodes(3), 2..4));
     assert!(total.dense.settled > 0 && total.dense.compacted > 0, "{}", total.dense);
+    assert!(total.deliveries.delivered > 0, "{}", total.deliveries);
 }
 
 #[test]
