@@ -235,10 +235,10 @@ pub enum Lie {
     AppendsAnywhere,
     /// A batch that has failed the check of its schemas is appended.
     IgnoresVerdict,
-    /// The first batch after a pause gets the error of an old refusal, and the batches behind it
-    /// are taken.
+    /// A partition that has forgotten a producer refuses its next batch, and acknowledges the
+    /// batches behind that one.
     RepeatsStaleRefusal,
-    /// A batch that is refused because its topic doesn't exist holds back no later batch.
+    /// The same in a topic that was created again or restored.
     ForgetsUnknownTopic,
     /// A batch that is appended and not committed yet is answered with NOT_LEADER_OR_FOLLOWER.
     DeniesAppended,

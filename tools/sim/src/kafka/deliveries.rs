@@ -12,6 +12,8 @@ pub struct Attempt {
     /// The producer id, the epoch and the first sequence number of the batch.
     pub numbers: Producer,
     pub is_retry: bool,
+    /// Whether the producer holds no earlier batch for the partition.
+    pub is_oldest: bool,
 }
 
 /// The answer to an attempt.

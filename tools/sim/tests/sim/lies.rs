@@ -1,6 +1,6 @@
 //! Tests that the checkers find planted bugs. Each one must be found within 200 seeds.
 //!
-//! An ordinary run of the tests tries ten of them, from different subjects. The others run with
+//! An ordinary run of the tests tries a few of them, from different subjects. The others run with
 //! `cargo test --workspace --test sim -- --ignored`.
 //!
 //! The core isn't changed for that. A disk that breaks its promises has the same effect as a broker

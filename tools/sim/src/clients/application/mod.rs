@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 
-use crate::base::{Lie, MS, Random, SECOND, ShardAddress};
+use crate::base::{MS, Random, SECOND, ShardAddress};
 use crate::clients::application::library::Library;
 use crate::clients::application::queue::Queue;
 use crate::clients::behaviour::{Behaviour, Link, Next};
@@ -74,8 +74,6 @@ struct Process {
     /// When it last asked for its id or for metadata, and when it next does.
     asked_at: u64,
     asks_at: u64,
-    /// When it last sent a batch.
-    wrote_at: u64,
 }
 
 #[derive(Debug)]
@@ -268,37 +266,13 @@ impl Application {
             let mean = world.random.pick(&[10 * MS, 100 * MS, 500 * MS]);
             world.hold_up(connection, mean);
         }
-        let name = if self.is_refused_unnoticed(world, connection) {
-            "unnoticed"
-        } else {
-            &self.process.topic
-        };
-        let request =
-            produce_request(name, batches).with_acks(-1).with_timeout_ms(request_timeout_ms);
+        let request = produce_request(&self.process.topic, batches)
+            .with_acks(-1)
+            .with_timeout_ms(request_timeout_ms);
         let what = What::Deliver { topic: self.process.topic.clone(), attempts: attempts.clone() };
         let sent = InFlight { connection, sent_at: world.now, attempts };
         self.process.in_flight.insert(world.next_correlation, sent);
-        self.process.wrote_at = world.now;
         world.ask(connection, version, what, Some(request_timeout_ms as u64 * MS), &request);
-    }
-
-    /// Whether a planted bug refuses this request, and keeps no note of that. The request then
-    /// reaches the node with the name of a topic that doesn't exist.
-    fn is_refused_unnoticed(&self, world: &mut World, connection: u64) -> bool {
-        let Process { topic, wrote_at, .. } = &self.process;
-        match world.lie {
-            Lie::RepeatsStaleRefusal => {
-                let expiry = world.plan.applications.expiry;
-                *wrote_at > 0 && expiry.is_some_and(|expiry| wrote_at + expiry < world.now)
-            }
-            Lie::ForgetsUnknownTopic => {
-                let running = world.running(world.connections[&connection].place);
-                running.is_some_and(|running| {
-                    running.shard.catalog().topic(topic.as_bytes()).is_none()
-                })
-            }
-            _ => false,
-        }
     }
 
     fn answered(&mut self, world: &mut World, correlation: i32, outcomes: &[Outcome]) {

@@ -105,7 +105,13 @@ impl Queue {
         let batch = world.checks.deliveries.add(sender, first.producer, &record, world.now);
         self.held.iter_mut().for_each(|held| held.later += 1);
         self.held.push_back(Held {
-            attempt: Attempt { partition: self.partition, batch, numbers, is_retry: false },
+            attempt: Attempt {
+                partition: self.partition,
+                batch,
+                numbers,
+                is_retry: false,
+                is_oldest: false,
+            },
             first,
             count,
             timestamp,
@@ -163,6 +169,7 @@ impl Queue {
         let overtakes = self.in_flight().any(|earlier| earlier.connection != Some(connection));
         let held = &mut self.held[at];
         held.overtakes = overtakes;
+        held.attempt.is_oldest = at == 0;
         if self.library.dates_retries_anew() {
             held.timestamp = world.timestamp(self.leader.unwrap_or_default().node);
         }

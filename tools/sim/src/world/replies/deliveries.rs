@@ -58,6 +58,11 @@ impl World {
     fn falsified_outcome(&self, outcome: Outcome, partition: Option<PartitionId>) -> Outcome {
         let Outcome { attempt, code, offset, .. } = outcome;
         match (self.lie, code) {
+            // The node refuses a batch that leaves a gap with this code.
+            (
+                Lie::RepeatsStaleRefusal | Lie::ForgetsUnknownTopic,
+                ErrorCode::NOT_ENOUGH_REPLICAS,
+            ) if !attempt.is_oldest => Outcome { code: ErrorCode::NONE, ..outcome },
             (Lie::DeniesAppended, ErrorCode::REQUEST_TIMED_OUT) => {
                 Outcome { code: ErrorCode::NOT_LEADER_OR_FOLLOWER, ..outcome }
             }
