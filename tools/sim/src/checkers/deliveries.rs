@@ -240,7 +240,8 @@ impl Batch {
     fn describe(&self, rule: &str, stored: &[Stored]) -> String {
         let made_at = self.made_at as f64 / SECOND as f64;
         format!(
-            "deliveries: {rule}: {} makes it at {made_at:.6} s. It is stored at {stored:?}; {self:?}",
+            "deliveries: {rule}: {} makes it at {made_at:.6} s. It is stored at {stored:?}; \
+             {self:?}",
             self.sender
         )
     }

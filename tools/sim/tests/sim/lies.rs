@@ -655,7 +655,7 @@ mod deliveries {
     #[test]
     #[ignore = "takes long"]
     fn saying_not_written_of_an_appended_batch() {
-        breaks(large_journals(1), Lie::DeniesAppended, 1, "was answered 'not written'");
+        breaks(large_journals(1), Lie::DeniesAppended, 2, "was answered 'not written'");
     }
 
     #[test]
@@ -679,12 +679,12 @@ mod deliveries {
     #[test]
     #[ignore = "takes long"]
     fn serving_a_batch_that_ends_before_the_fetch_offset() {
-        breaks(large_journals(1), Lie::ServesEarlierBatch, 1, "its first batch ends at");
+        breaks(large_journals(1), Lie::ServesEarlierBatch, 2, "its first batch ends at");
     }
 
     #[test]
     #[ignore = "takes long"]
     fn ending_an_epoch_below_what_was_read() {
-        breaks(large_journals(1), Lie::EndsEpochEarly, 1, "truncation:");
+        breaks(large_journals(1), Lie::EndsEpochEarly, 2, "truncation:");
     }
 }
