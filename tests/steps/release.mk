@@ -33,8 +33,10 @@ $(call step,build-previous,,tests/upgrade --build)
 
 # --- seeds
 $(call step,seeds-fixed,build-tests,HUTONG_SIM="$(PROGRAMS)/hutong-sim" tests/seeds --fixed)
+$(call step,seeds-planted,build-tests,tests/seeds --planted)
 
 # --- clients
+$(call each,clients-deliveries,tests/interop/deliveries,java confluent-kafka franz-go)
 $(call script,clients-reassignments,tests/interop/reassignments)
 $(call script,clients-plan,tests/interop/run)
 $(call script,clients-kafka-tools,tests/interop/kafka-tools)

@@ -46,6 +46,10 @@ func main() {
 		runPuppet(os.Args[2])
 		return
 	}
+	if os.Args[1] == "writer" {
+		runWriter(os.Args[2:])
+		return
+	}
 	if os.Args[1] == "worker" {
 		fmt.Fprintln(os.Stderr, runWorker(os.Args[2], os.Args[3], os.Args[4]))
 		os.Exit(1)

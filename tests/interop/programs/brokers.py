@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
-from stage import Stage
+from stage import NodeOptions, Stage, no_options
 from topics import SECONDS
 
 # The key types of FindCoordinator.
@@ -24,9 +24,9 @@ SHORT_SESSIONS = {
 
 
 class Brokers:
-    def __init__(self, stage: Stage) -> None:
+    def __init__(self, stage: Stage, options: NodeOptions = no_options) -> None:
         self.stage = stage
-        self.topics = stage.cluster("broker")
+        self.topics = stage.cluster("broker", options)
         self.bootstrap = self.topics.bootstrap
         self.restarts_at_once = stage.nodes == 1
         changes = [

@@ -21,6 +21,12 @@ T = TypeVar("T")
 INTEROP = Path(__file__).parents[1]
 BROKER = str(INTEROP / "broker.sh")
 JAVA = ["java", f"@{INTEROP}/java/options", "-Xms128m", "-Xmx512m"]
+# Gives a node more options, by its number and its address.
+NodeOptions = Callable[[int, str], list[str]]
+
+
+def no_options(_node: int, _address: str) -> list[str]:
+    return []
 
 
 class Stage:
@@ -35,6 +41,8 @@ class Stage:
         self.puppet: list[str] = options.puppet
         self.metrics: list[str] = []
         self.running: dict[str, subprocess.Popen[bytes]] = {}
+        # The Unix groups of the processes that don't run in ours, by name.
+        self.unix_groups: dict[str, int] = {}
         self.steps: list[str] = []
         self.folder.mkdir()
 
@@ -53,7 +61,7 @@ class Stage:
     def start(self, name: str, *command: str, talks: bool = False) -> None:
         ends = subprocess.PIPE if talks else None
         with self.log(name).open("ab") as log:
-            process = subprocess.Popen(command, stdin=ends, stdout=ends or log, stderr=log)
+            process = subprocess.Popen(command, stdin=ends, stdout=ends or log, stderr=log, group=self.unix_groups.get(name))
         self.running[name] = process
 
     def java(self, name: str, *arguments: str) -> None:
@@ -82,7 +90,7 @@ class Stage:
         check(self.running[name].wait(SECONDS) == 0, f"{name} has failed")
         del self.running[name]
 
-    def cluster(self, name: str) -> Topics:
+    def cluster(self, name: str, options: NodeOptions = no_options) -> Topics:
         """Starts one node with two shards, or three nodes with one each."""
         shards = 2 if self.nodes == 1 else 1
         addresses = {node: self.address(shards) for node in range(1, self.nodes + 1)}
@@ -96,6 +104,7 @@ class Stage:
                 *("--shards", str(shards), "--segment-bytes", "32MiB"),
                 *("--metrics", self.metrics[-1]),
                 *(member if self.nodes > 1 else ["--listen", address]),
+                *options(node, address),
             )
         bootstrap = ",".join(addresses.values())
         self.wait_for_cluster(bootstrap)
