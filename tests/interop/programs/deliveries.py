@@ -315,6 +315,12 @@ class Run:
 
     # --- Backups and a standby
 
+    def raise_leader_epochs(self, topic: str) -> None:
+        """Clients ignore a leader whose epoch is lower than one that they have seen. The backup or the copy never sees these."""
+        self.bed.hutong("cluster drain 1")
+        self.bed.hutong("cluster drain 1 --undo")
+        self.bed.hutong(f"topic move {topic} --partition 0,1,2 --to-group {DATA_GROUPS[0]}")
+
     def go_on_in_another_cluster(self, topic: str) -> None:
         """Only the transactional producer may end, since the manual says that it has to start again."""
         self.transactional.goes_on(topic)
@@ -337,9 +343,7 @@ class Run:
         backup = self.stage.folder / "backup-of-cluster"
         self.write_for_a_while(topic)
         self.bed.hutong(f"cluster backup {backup}")
-        # The clients then know later leader epochs than the backup has.
-        self.bed.hutong("cluster drain 1")
-        self.bed.hutong("cluster drain 1 --undo")
+        self.raise_leader_epochs(topic)
         self.write_what_gets_lost(topic)
         with self.bed.all_killed():
             self.patient.burst(topic)
@@ -352,6 +356,7 @@ class Run:
             self.write_as_stranger(topic, b"copied")
             self.read(topic, True, b"copied", standby)
             self.stage.kill("mirror")
+            self.raise_leader_epochs(topic)
             self.write_what_gets_lost(topic)
         self.go_on_in_another_cluster(topic)
 

@@ -42,10 +42,10 @@ class Testbed:
             stage.unix_groups[f"broker-{node}"] = FIRST_UNIX_GROUP + node
         self.brokers = Brokers(stage, lambda node, address: self.options(node, address, self.relays[node].target))
         self.bootstrap = self.brokers.bootstrap
-        self.hutong("cluster config set auto.create.topics.enable=false")
 
     def options(self, node: int, direct: str, relayed: str) -> list[str]:
         return [
+            *("--set", "auto.create.topics.enable=false"),
             *("--groups", str(1 + len(DATA_GROUPS))),
             *("--listeners", f"PLAINTEXT://{direct},RELAYED://{relayed}"),
             *("--advertised-listeners", f"RELAYED://{self.relays[node].address}"),

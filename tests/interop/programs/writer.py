@@ -21,6 +21,9 @@ class Transaction:
     # `committed`, `aborted` or `undecided`, once the client has told.
     outcome: str = ""
 
+    def has_failure(self) -> bool:
+        return any(sent.report in ("refused", "doubtful") for sent in self.records)
+
 
 @dataclass
 class Sent:
@@ -188,10 +191,10 @@ class TransactionalWriter(Writer):
 
     def finish(self) -> None:
         """Commits the open transaction if all its records are delivered, and aborts it otherwise."""
-        super().finish()
         if self.transaction:
-            is_whole = all(sent.report == "delivered" for sent in self.transaction.records)
-            self.end("commit" if is_whole else "abort")
+            # After a failure, a client may hold the other records back until the abort.
+            self.wait("has reported its transaction", lambda: not self.unreported or self.transaction.has_failure())
+            self.end("abort" if self.transaction.has_failure() else "commit")
 
     def end(self, command: str) -> None:
         self.tell(command)

@@ -20,6 +20,9 @@ NOT_PERSISTED = 0
 NO_TIMEOUT = -1
 TEXT_BYTES = 512
 
+# Whether a record of the open transaction has failed.
+has_failed = threading.Event()
+
 
 class Message(ctypes.Structure):
     """The first fields of `rd_kafka_message_t`."""
@@ -65,7 +68,9 @@ def on_delivery(_producer: int, pointer: POINTER(Message), _opaque: int) -> None
     value = ctypes.string_at(message.value, message.value_bytes).decode()
     if not message.error:
         say(f"delivered {value} {message.offset}")
-    elif call("message_status", pointer) == NOT_PERSISTED:
+        return
+    has_failed.set()
+    if call("message_status", pointer) == NOT_PERSISTED:
         say(f"refused {value} {error_name(message.error)}")
     else:
         say(f"doubtful {value} {error_name(message.error)}")
@@ -121,9 +126,11 @@ class Writer:
             self.topics[topic] = call("topic_new", self.producer, topic.encode(), None, returns=c_void_p)
         data = value.encode()
         if call("produce", self.topics[topic], int(partition), COPY_VALUE, data, c_size_t(len(data)), None, c_size_t(0), None):
+            has_failed.set()
             say(f"refused {value} {error_name(call('last_error'))}")
 
     def begin(self) -> None:
+        has_failed.clear()
         self.must("begin_transaction")
 
     def commit(self) -> None:
@@ -136,13 +143,15 @@ class Writer:
             raise Fatal(f"commit_transaction: {error_text(error)}")
 
     def abort(self) -> None:
-        # With records in flight, librdkafka's abort has two faults of its own. A batch that a broker refuses meanwhile
-        # holds it up until the batch's timeout. And it ends a transaction that its coordinator may never have begun.
-        call("flush", self.producer, NO_TIMEOUT)
+        # librdkafka would also end a transaction that it is still announcing to the coordinator, and a refusal of that is
+        # fatal. So wait for the records, unless one has failed: the client then sends no more.
+        while not has_failed.is_set() and call("flush", self.producer, 100):
+            pass
         self.roll_back("")
 
     def roll_back(self, why: str) -> None:
-        self.must("abort_transaction", NO_TIMEOUT)
+        # Each attempt drops the queued records. A batch that comes back to the queue later would hold up a single one.
+        self.must("abort_transaction", 2000)
         say(f"aborted {why}")
 
 
