@@ -74,6 +74,7 @@ class Writer:
         self.listener = threading.Thread(target=self.listen, args=(self.process.stdout,), daemon=True)
         self.listener.start()
         self.wait("is ready", lambda: self.is_ready)
+        check(self.is_ready, f"{self.name} doesn't start: {self.fatal}")
 
     def restart(self) -> None:
         """Replaces the producer. What the old one hasn't reported stays in doubt."""
@@ -111,9 +112,11 @@ class Writer:
             self.changed.notify_all()
 
     def wait(self, what: str, holds: Callable[[], object]) -> None:
-        """Also returns if the producer has ended."""
+        """Also returns if the producer has ended. One that hangs counts as ended."""
         with self.changed:
-            check(self.changed.wait_for(lambda: self.fatal or holds(), SECONDS), f"not so after {SECONDS} s: {self.name} {what}")
+            if not self.changed.wait_for(lambda: self.fatal or holds(), SECONDS):
+                waiting = [f"{value} (partition {self.ledger[value].partition})" for value in sorted(self.unreported)[:4]]
+                self.fatal = f"not so after {SECONDS} s: it {what}. These records have no report: {waiting}"
 
     def tell(self, line: str) -> None:
         self.process.stdin.write(f"{line}\n".encode())
@@ -155,7 +158,8 @@ class Writer:
             failed = [sent for sent in records if not sent.counts()]
             if not failed:
                 return
-            check(time.monotonic() < deadline, f"{self.name} can't write to {topic} any more: {failed[0].report} {failed[0].detail}")
+            if time.monotonic() > deadline:
+                self.fatal = self.fatal or f"it can't write to {topic} any more: {failed[0].report} {failed[0].detail}"
             time.sleep(0.2)
 
 
