@@ -36,6 +36,7 @@ class Testbed:
     def __init__(self, stage: Stage) -> None:
         self.stage = stage
         self.relays = {node: Relay(stage.address(), stage.address()) for node in NODES}
+        self.standby_targets = {node: stage.address() for node in NODES}
         self.for_writers = ",".join(relay.address for relay in self.relays.values())
         for node in NODES:
             self.make_disk(node)
@@ -55,22 +56,29 @@ class Testbed:
     def address(self, node: int) -> str:
         return self.bootstrap.split(",")[node - 1]
 
-    def hutong(self, line: str) -> str:
-        command = [self.stage.hutong, *line.split(), "--bootstrap", self.bootstrap]
+    def hutong(self, line: str, bootstrap: str = "") -> str:
+        command = [self.stage.hutong, *line.split(), "--bootstrap", bootstrap or self.bootstrap]
         done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS)
         check(done.returncode == 0, f"{line}: {done.stdout}{done.stderr}")
         return done.stdout
 
-    def leaders(self, topic: str) -> list[int]:
-        """The node that leads each partition, once all have a leader."""
+    def describe(self, topic: str, bootstrap: str = "") -> list[dict]:
+        """The topic's partitions, once all have a leader."""
 
-        def ask() -> list[int] | None:
-            command = [self.stage.hutong, "topic", "describe", topic, "--json", "--bootstrap", self.bootstrap]
+        def ask() -> list[dict] | None:
+            command = [self.stage.hutong, "topic", "describe", topic, "--json", "--bootstrap", bootstrap or self.bootstrap]
             done = subprocess.run(command, capture_output=True, timeout=SECONDS)
-            brokers = [] if done.returncode else [partition["leader"] for partition in json.loads(done.stdout)[0]["partitions"]]
-            return [broker // 1000 for broker in brokers] if all(broker and broker > 0 for broker in brokers) else None
+            partitions = [] if done.returncode else json.loads(done.stdout)[0]["partitions"]
+            return partitions if all((partition["leader"] or 0) > 0 for partition in partitions) else None
 
         return self.stage.until(f"{topic} has leaders", ask)
+
+    def leaders(self, topic: str) -> list[int]:
+        """The node that leads each partition."""
+        return [partition["leader"] // 1000 for partition in self.describe(topic)]
+
+    def leader_epochs(self, topic: str, bootstrap: str = "") -> list[int]:
+        return [partition["leader_epoch"] for partition in self.describe(topic, bootstrap)]
 
     def wait_until_ready(self) -> None:
         self.stage.wait_for_cluster(self.bootstrap)
@@ -195,19 +203,15 @@ class Testbed:
             shutil.rmtree(data)
             run(self.stage.hutong, "cluster", "restore", str(backup), str(data), "--node-id", str(node), "--peers", peers)
 
-    @contextmanager
-    def standby(self, topic: str) -> Iterator[str]:
-        """Mirrors a topic to a second cluster, whose addresses the block gets.
+    def start_standby(self) -> str:
+        """Starts a second cluster that tells writers the addresses of the same relays. Returns its direct addresses."""
+        return self.stage.cluster("standby", lambda node, address: self.options(node, address, self.standby_targets[node])).bootstrap
 
-        Then the first cluster is lost, and the relays lead to the second one, as after a change of DNS.
-        """
-        relayed = {node: self.stage.address() for node in NODES}
-        standby = self.stage.cluster("standby", lambda node, address: self.options(node, address, relayed[node])).bootstrap
-        self.stage.start("mirror", self.stage.hutong, "mirror", "run", "--topics", topic, "--from", self.bootstrap, "--bootstrap", standby)
-        yield standby
+    def switch_to(self, standby: str) -> None:
+        """The first cluster is lost, and the copies are promoted. Then the relays lead there, as after a change of DNS."""
         for node in NODES:
             self.stage.kill(f"broker-{node}")
         self.bootstrap = standby
         self.hutong("mirror promote --all --force")
         for node, relay in self.relays.items():
-            relay.target = relayed[node]
+            relay.target = self.standby_targets[node]
