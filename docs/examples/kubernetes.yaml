@@ -180,7 +180,6 @@ spec:
             - --node-id=$(NODE)
             - --cluster-id=hutong.hutong
             - --peers=$(PEERS)
-            - --wait-for-first-peer
             - --shards=2
             # [::] takes connections by IPv6 and by IPv4, whichever the pod has.
             - --metrics=[::]:9644

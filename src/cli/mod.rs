@@ -22,6 +22,7 @@
 //! - `confirm`: says which records a change would delete, and asks for a confirmation
 //! - `user/`, `acl/`, `quota`, `access_settings`: `hutong user`, `acl` and `quota` are ordinary
 //!   Kafka clients, too
+//! - `silent_nodes`: names the nodes that may not know that a right was taken away
 //! - `apply/`: `hutong apply` brings topics, settings, users, ACLs and quotas to what a file says,
 //!   and `hutong export` writes such a file
 //! - `cert/`: `hutong cert` makes and shows certificates
@@ -78,6 +79,7 @@ mod schema;
 mod secrets;
 mod serve;
 mod settings;
+mod silent_nodes;
 mod stored;
 mod top;
 mod topic;

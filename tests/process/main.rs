@@ -38,6 +38,7 @@ mod codecs_and_levels;
 mod console;
 mod consumer_groups;
 mod crowds;
+mod cut_off;
 mod damage;
 mod defaults;
 mod epoll;

@@ -136,7 +136,6 @@ spec:
             - --node-id=$(NODE)
             - --cluster-id={{ print $name "." .Release.Namespace | trunc 64 }}
             - --peers=$(PEERS)
-            - --wait-for-first-peer
             - --shards={{ .Values.shards }}
             # [::] takes connections by IPv6 and by IPv4, whichever the pod has.
             - --metrics=[::]:9644

@@ -15,6 +15,7 @@ pub use list::count_of;
 
 use super::access_settings::{ALLOW_EVERYONE, AUTHORIZER, AccessSettings};
 use super::output::print;
+use super::silent_nodes::revoking;
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_protocol::security::acl::Permission;
 
@@ -84,13 +85,18 @@ pub fn run(args: &AclArgs) -> Result<()> {
     let connect = || args.connect.connect_for(!leaves_catalog);
     match &args.command {
         AclCommand::Allow(args) => add::run(&args.acls(Permission::Allow)?, &mut connect()?),
-        AclCommand::Deny(args) => add::run(&args.acls(Permission::Deny)?, &mut connect()?),
+        AclCommand::Deny(args) => {
+            let acls = args.acls(Permission::Deny)?;
+            revoking(&mut connect()?, |cluster| add::run(&acls, cluster))
+        }
         AclCommand::Produce(args) => add::run(&args.acls()?, &mut connect()?),
         AclCommand::Consume(args) => add::run(&args.acls()?, &mut connect()?),
         AclCommand::List(args) => list::run(&mut connect()?, args),
-        AclCommand::Remove(args) => remove::run(&mut connect()?, args),
+        AclCommand::Remove(args) => revoking(&mut connect()?, |cluster| remove::run(cluster, args)),
         AclCommand::Explain(args) => explain::run(&mut connect()?, args),
-        AclCommand::Enable => turn(&mut connect()?, true).context("can't turn ACLs on"),
+        AclCommand::Enable => {
+            revoking(&mut connect()?, |cluster| turn(cluster, true)).context("can't turn ACLs on")
+        }
         AclCommand::Disable => turn(&mut connect()?, false).context("can't turn ACLs off"),
     }
 }

@@ -27,6 +27,7 @@ use clap::{Args, ValueEnum};
 
 use super::output::{plural, print};
 use super::schema::adopt::is_adopted;
+use super::silent_nodes::revoking;
 use super::{complain, confirm};
 use file::{File, User};
 use hutong_client::access::{self, AclsOff};
@@ -92,7 +93,6 @@ pub struct ExportArgs {
 /// Plans the changes, lets the cluster validate them, makes them, and checks that the cluster then
 /// matches the file.
 pub fn run(args: &ApplyArgs) -> Result<()> {
-    const UNCHANGED: &str = "nothing was changed";
     let wanted = File::read(&args.file).map_err(UsageError)?;
     // A template or an export that has failed leaves an empty file, which must not empty the
     // cluster.
@@ -101,7 +101,15 @@ pub fn run(args: &ApplyArgs) -> Result<()> {
         "the file is empty, so all would be deleted"
     );
     let cluster = &mut args.connect.connect()?;
-    let plan = plan::plan(cluster, &wanted, &args.delete, Purpose::Change).context(UNCHANGED)?;
+    match args.dry_run {
+        true => apply(cluster, &wanted, args),
+        false => revoking(cluster, |cluster| apply(cluster, &wanted, args)),
+    }
+}
+
+fn apply(cluster: &mut Cluster, wanted: &File, args: &ApplyArgs) -> Result<()> {
+    const UNCHANGED: &str = "nothing was changed";
+    let plan = plan::plan(cluster, wanted, &args.delete, Purpose::Change).context(UNCHANGED)?;
     let steps = &plan.steps;
     for step in steps {
         step.validate(cluster).with_context(|| format!("{UNCHANGED}: can't {}", title(step)))?;
@@ -130,7 +138,7 @@ pub fn run(args: &ApplyArgs) -> Result<()> {
     if args.dry_run {
         confirm::tell_of(&losses);
     } else if !steps.is_empty() {
-        read_back(cluster, &wanted, args).with_context(|| {
+        read_back(cluster, wanted, args).with_context(|| {
             format!("{count} made, but the cluster can't be seen to be as the file says")
         })?;
     }

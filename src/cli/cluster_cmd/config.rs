@@ -3,10 +3,12 @@
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 
+use crate::cli::access_settings::{ALLOW_EVERYONE, AUTHORIZER, SUPER_USERS};
 use crate::cli::complain;
 use crate::cli::confirm::accept_losses;
 use crate::cli::output::{plural, print, print_as};
 use crate::cli::settings::{self, Setting, changes};
+use crate::cli::silent_nodes::name_silent_nodes;
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_client::losses::losses;
@@ -99,6 +101,9 @@ pub fn run(cluster: &mut Cluster, args: &ConfigArgs) -> Result<()> {
     let old_values = settings::with_old_values(Of::Cluster, &changes, &old);
     accept_losses(&lost, &old_values, *execute)?;
     alter(cluster, Of::Cluster, changes.clone()).context(FAILURE)?;
+    if changes.iter().any(|(name, _)| [AUTHORIZER, ALLOW_EVERYONE, SUPER_USERS].contains(name)) {
+        name_silent_nodes(cluster);
+    }
     settings::warn_of_idle(cluster, Of::Cluster, set, instead);
     if !unset.is_empty() {
         tell_of_options(cluster, unset);

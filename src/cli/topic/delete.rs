@@ -38,14 +38,18 @@ pub struct DeleteArgs {
     purge: bool,
 }
 
-/// Deletes topics without a way back. Fails if one couldn't be deleted.
+/// Deletes the topics of a node that is given up, without a way back and without waiting for that
+/// node. Fails if one couldn't be deleted.
 pub fn delete_for_good(cluster: &mut Cluster, names: Vec<String>) -> Result<()> {
-    run(cluster, &DeleteArgs { names, if_exists: false, purge: true })
+    delete_as(cluster, &DeleteArgs { names, if_exists: false, purge: true }, Deletion::Forced)
 }
 
 /// Deletes each topic that can be deleted. Fails if one couldn't be.
 pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> Result<()> {
-    let kind = if args.purge { Deletion::Final } else { Deletion::Usual };
+    delete_as(cluster, args, if args.purge { Deletion::Final } else { Deletion::Usual })
+}
+
+fn delete_as(cluster: &mut Cluster, args: &DeleteArgs, kind: Deletion) -> Result<()> {
     let (mut failures, mut is_any_kept) = (Vec::new(), false);
     for (name, outcome) in delete(cluster, &args.names, kind)? {
         let name = printable(&name);

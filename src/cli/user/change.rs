@@ -82,7 +82,7 @@ pub struct SuperArgs {
     name: String,
     /// Make it an ordinary user again
     #[arg(long)]
-    undo: bool,
+    pub undo: bool,
     /// Do it even to the last super user
     #[arg(long, requires = "undo")]
     force: bool,

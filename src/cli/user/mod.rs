@@ -6,6 +6,7 @@ mod show;
 
 use clap::{Args, Subcommand};
 
+use super::silent_nodes::revoking;
 use hutong_client::cluster::ConnectArgs;
 use hutong_protocol::limits::USER_NAME_BYTES_MAX;
 use hutong_protocol::security::names::{USER_PREFIX, is_user_name};
@@ -45,11 +46,14 @@ pub fn run(args: &UserArgs) -> anyhow::Result<()> {
     let cluster = &mut args.connect.connect_for(!leaves_catalog)?;
     match &args.command {
         UserCommand::Create(args) => change::create(cluster, args),
-        UserCommand::Password(args) => change::password(cluster, args),
+        UserCommand::Password(args) => revoking(cluster, |cluster| change::password(cluster, args)),
+        UserCommand::Super(args) if args.undo => {
+            revoking(cluster, |cluster| change::make_super(cluster, args))
+        }
         UserCommand::Super(args) => change::make_super(cluster, args),
         UserCommand::List(args) => show::list(cluster, args),
         UserCommand::Describe(args) => show::describe(cluster, args),
-        UserCommand::Delete(args) => change::delete(cluster, args),
+        UserCommand::Delete(args) => revoking(cluster, |cluster| change::delete(cluster, args)),
     }
 }
 

@@ -141,9 +141,16 @@ pub fn trim(cluster: &mut Cluster, name: &str, left: &mut BTreeMap<i32, i64>) ->
 /// A topic's name, and the outcome of its deletion. A broker without a trash tells no [`Fate`].
 pub type Deleted = (String, Result<Option<Fate>>);
 
+/// An empty request whose deadline comes before the client's own, so that the broker can still say
+/// which node it has waited for.
+fn deletion_request(cluster: &Cluster) -> DeleteTopicsRequest {
+    let timeout_ms = cluster.timeout_ms();
+    DeleteTopicsRequest::default().with_timeout_ms(timeout_ms - timeout_ms / 5)
+}
+
 /// Deletes existing topics, and returns the outcome for each.
 pub fn delete(cluster: &mut Cluster, names: &[String], kind: Deletion) -> Result<Vec<Deleted>> {
-    let mut request = DeleteTopicsRequest::default().with_timeout_ms(cluster.timeout_ms());
+    let mut request = deletion_request(cluster);
     if cluster.controller()?.version::<DeleteTopicsRequest>()? >= DELETE_WITH_IDS {
         let named = |name: &String| DeleteTopicState::default().with_name(Some(topic(name)));
         request.topics = names.iter().map(named).collect();
@@ -164,7 +171,7 @@ pub fn delete(cluster: &mut Cluster, names: &[String], kind: Deletion) -> Result
 /// Deletes the topic with this id, and never a later one of the same name.
 pub fn delete_by_id(cluster: &mut Cluster, id: TopicId) -> Result<()> {
     let wanted = DeleteTopicState::default().with_name(None).with_topic_id(Uuid::from_bytes(id.0));
-    let request = DeleteTopicsRequest::default().with_timeout_ms(cluster.timeout_ms());
+    let request = deletion_request(cluster);
     let request = Deletion::Usual.tag(request.with_topics(vec![wanted]));
     let answer = cluster.ask_controller(&request, |answer| {
         answer.responses.iter().map(|topic| topic.error_code).collect()

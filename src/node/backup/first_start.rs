@@ -37,11 +37,16 @@ pub(crate) fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -
     // it before, and has checked then that no other node in `--peers` runs.
     let is_new = dir.known_nodes().is_none_or(|known| known.iter().all(|other| other.node == node));
     for peer in config.peers.iter().filter(|peer| is_new && peer.node != node) {
-        // Any answer means that the other node runs, even a refusal.
+        // Any answer means that the other node runs, even a refusal. But a node without a data
+        // directory only waits for this one.
         let answers = |dialer: Dialer| {
             let hello = Hello::of_admin_client(&dir.facts().cluster_id);
             let answer = NodeConnection::greet_by(&dialer, &peer.host, peer.port, hello, TIMEOUT);
-            answer.err().is_none_or(|error| is_tls_mistake(&error))
+            match answer {
+                Ok(Ok(other)) => other.hello.directory != 0,
+                Ok(Err(_)) => true,
+                Err(error) => is_tls_mistake(&error),
+            }
         };
         // The former cluster may run without TLS, although this node requires it.
         if answers(tls.dialer()) || (tls.dials().is_some() && answers(Dialer::default())) {

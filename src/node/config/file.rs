@@ -123,7 +123,8 @@ impl Sorted {
             let table = self.by_listener.entry(rest[..at].to_ascii_uppercase()).or_default();
             return insert::<LoginOptions>(table, key, name, value);
         }
-        let (name, all) = (dashed(key), names::<RawConfig>());
+        let name = without_alias(dashed(key));
+        let all = names::<RawConfig>();
         if of_listener.contains(&name) {
             insert::<LoginOptions>(&mut self.all_listeners, key, name, value)
         } else if names::<SecurityOptions>().contains(&name) {
@@ -230,6 +231,16 @@ fn unknown(key: &str, before_known: &str, known: &[String]) -> String {
 fn names<T: Args>() -> Vec<String> {
     let command = T::augment_args(clap::Command::new("serve"));
     command.get_arguments().map(|argument| dashed(argument.get_id().as_str())).collect()
+}
+
+/// The name of the option for which `name` is an alias, or else `name` itself.
+fn without_alias(name: String) -> String {
+    let command = RawConfig::augment_args(clap::Command::new("serve"));
+    let has_alias = |option: &&clap::Arg| {
+        option.get_all_aliases().is_some_and(|aliases| aliases.contains(&name.as_str()))
+    };
+    let option = command.get_arguments().find(has_alias);
+    option.map_or(name, |option| dashed(option.get_id().as_str()))
 }
 
 fn dashed(name: &str) -> String {

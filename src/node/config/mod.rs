@@ -102,9 +102,8 @@ pub struct Config {
     pub peers: Vec<Peer>,
     /// Whether an empty data directory joins an existing cluster.
     pub join: bool,
-    /// Whether the node waits for an answer of the first node in `peers` before it founds a
-    /// cluster.
-    pub waits_for_first_peer: bool,
+    /// Whether the node makes sure that no other node has its cluster, before it founds one.
+    pub waits_for_peers: bool,
     /// The original `--node-id`, if this node has lost its disk and has rejoined under a new id.
     pub started_as: Option<NodeId>,
     /// The node's rack or zone. Empty if it has none.
@@ -234,7 +233,7 @@ impl Config {
             node_id,
             cluster_id: peers::cluster_id(raw.cluster_id, &peers)?,
             join: joins(raw.join, &peers)?,
-            waits_for_first_peer: raw.wait_for_first_peer.unwrap_or(raw.join != Some(true)),
+            waits_for_peers: raw.wait_for_peers.unwrap_or(true),
             started_as: None,
             rack: rack(raw.rack)?,
             security,

@@ -74,11 +74,11 @@ pub struct RawConfig {
           value_name = "BOOL", hide_possible_values = true)]
     pub join: Option<bool>,
 
-    /// Found no cluster before the lowest node of --peers has answered, since that node may have
-    /// one already. With false, any majority of --peers founds one [default: true]
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
-          value_name = "BOOL", hide_possible_values = true)]
-    pub wait_for_first_peer: Option<bool>,
+    /// Found no cluster before all nodes of --peers have answered, since any of them may have one
+    /// already. With false, any majority of --peers founds one [default: true]
+    #[arg(long, alias = "wait-for-first-peer", num_args = 0..=1, require_equals = true,
+          default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
+    pub wait_for_peers: Option<bool>,
 
     /// The zone or rack of this node, such as eu-west-1a. The replicas of a partition are kept in
     /// different racks, and consumers with this client.rack read here [default: none]
@@ -459,7 +459,7 @@ impl RawConfig {
             cluster_id: self.cluster_id.or(below.cluster_id),
             peers: self.peers.or(below.peers),
             join: self.join.or(below.join),
-            wait_for_first_peer: self.wait_for_first_peer.or(below.wait_for_first_peer),
+            wait_for_peers: self.wait_for_peers.or(below.wait_for_peers),
             rack: self.rack.or(below.rack),
             data_dir: self.data_dir.or(below.data_dir),
             listen: if listens { self.listen } else { below.listen },

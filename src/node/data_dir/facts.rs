@@ -274,7 +274,7 @@ pub fn mark(path: &Path, level: FeatureLevel) -> std::io::Result<()> {
 }
 
 /// The nodes in --peers, or only this one if there are none.
-pub(super) fn named(config: &Config) -> Vec<u32> {
+pub(crate) fn named(config: &Config) -> Vec<u32> {
     match config.peers.as_slice() {
         [] => vec![config.node_id.0],
         peers => peers.iter().map(|peer| peer.node.0).collect(),

@@ -8,6 +8,7 @@
 //! DIR/exposure.json              what the last start left open to other machines, if anything
 //! DIR/acls-on                    exists while this node's cluster has several nodes and ACLs
 //! DIR/ages.json                  the clock's jumps, and how long restored records are spared
+//! DIR/second-cluster             exists if this node stopped as the founder of a second cluster
 //! DIR/votes                      a copy of each group's vote, which tells of lost folders
 //! DIR/group-N/                   for each group that this node has a replica of
 //! DIR/group-N/segment-%020d.journal   a segment, created in its full length
@@ -59,6 +60,7 @@ pub mod known_nodes;
 pub mod mount_note;
 pub mod private;
 mod salvage;
+pub(crate) mod second_cluster;
 pub(crate) mod unused;
 pub mod vote_copies;
 

@@ -1,36 +1,51 @@
 //! Decides whether a node with an empty data directory founds a cluster, or joins one.
 //!
 //! Nodes with empty directories can be a majority of their `--peers`. If their cluster exists
-//! already, they would found a second one with the same id. So a node asks the others first, and
-//! waits for the first node in `--peers`, from which a cluster usually grows. If another node has
-//! the cluster and is away, a handshake with it ends the new node, unless that has already voted
-//! (`shard/peers/refusal`).
+//! already, they would found a second one with the same id. So a node first waits until all others
+//! have answered, since any of them may have the cluster. A node without `--peers` has nobody to ask.
+//! It listens for a moment, since the nodes of an existing cluster would dial it. If those are away,
+//! a later handshake with one of them ends the new node (`shard/peers/founder`).
 
-use std::time::Duration;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail, ensure};
 
+use super::answer_while_empty::EmptyPort;
 use super::successor::{self, Identity};
 use crate::config::Config;
 use crate::config::peers::Peer;
 use crate::config::security::exposure::check_new_node;
-use crate::data_dir::read_facts;
 use crate::data_dir::unused::{self, Unused};
+use crate::data_dir::{read_facts, second_cluster};
 use crate::net::node_connection::{Dialer, NodeConnection};
 use hutong_core::metadata::layout::Layout;
 use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::peers::wire::{self, Request};
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_tls::NodeTls;
 
 /// How long to wait for one node's answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before the other nodes are asked again whether a cluster exists.
-const PAUSE: Duration = Duration::from_millis(500);
+const PAUSE: Duration = Duration::from_millis(250);
+/// How long a node without `--peers` listens for an existing cluster. A node that misses another
+/// one dials it at least every two seconds.
+const LISTENING: Duration = Duration::from_secs(3);
 
 /// An existing cluster with this node's cluster id, as one of its nodes describes it.
 struct Existing {
     hello: Hello,
     layout: Layout,
+}
+
+/// Another node's answer to the question whether it has a cluster.
+enum Answer {
+    Cluster(Box<Existing>),
+    /// The node has no layout, and was started to found a cluster with the same nodes.
+    Founder,
+    /// The node may have a cluster. The text says why that isn't known.
+    Unclear(String),
 }
 
 impl Existing {
@@ -54,19 +69,20 @@ impl Existing {
 /// directory, or if `keep_waiting` returns false.
 pub(super) fn decide(
     mut config: Config,
-    dialer: &Dialer,
+    tls: &NodeTls,
     mut keep_waiting: impl FnMut() -> bool,
 ) -> Result<Config> {
     let path = &config.data_dir.clone();
     let unused = Unused::lock(path);
     if unused.is_none() && !matches!(read_facts(path), Ok(None)) {
+        second_cluster::check(path)?;
         return Ok(config);
     }
     if unused.is_none() {
         // Nothing is written before this check, so the next try is a first start, too.
         check_new_node(&config)?;
     }
-    let existing = find(&config, dialer, &mut keep_waiting)?;
+    let existing = find(&config, tls, &mut keep_waiting)?;
     let may_found = existing.as_ref().is_none_or(|cluster| cluster.awaits(&config));
     if may_found && let Some(Existing { hello, .. }) = &existing {
         hello.levels.marked.check_floor().map_err(Error::msg).context("can't join the cluster")?;
@@ -99,49 +115,78 @@ pub(super) fn decide(
     );
     unused::set_must_join(path, &config.peers)
         .with_context(|| format!("can't write {}/nodes.json", path.display()))?;
-    wait_for_id(config, dialer, existing, keep_waiting)
+    wait_for_id(config, &tls.dialer(), existing, keep_waiting)
 }
 
-/// Asks the other nodes for an existing cluster. A node that might found one waits until a
-/// cluster is found or the first node in `--peers` answers.
+/// Looks for an existing cluster. A node that might found one waits until a cluster is found, or
+/// until all other nodes have answered that they have none.
 fn find(
     config: &Config,
-    dialer: &Dialer,
+    tls: &NodeTls,
     mut keep_waiting: impl FnMut() -> bool,
 ) -> Result<Option<Existing>> {
-    let first = config.peers.first().filter(|first| first.node != config.node_id);
-    let waits = config.waits_for_first_peer && !unused::must_join(&config.data_dir);
-    let mut logged = String::new();
+    let may_found = !config.join && !unused::must_join(&config.data_dir);
+    if !may_found || !config.waits_for_peers {
+        return Ok(newest(ask_others(config, &tls.dialer())));
+    }
+    if config.peers.len() < 2 {
+        return listen_for_cluster(config, tls, keep_waiting).map(|()| None);
+    }
+    let _port = EmptyPort::open(config, tls)?;
+    let mut logged = BTreeSet::new();
     loop {
-        let existing = ask_others(config, dialer);
-        if existing.is_some() || !waits {
+        let answers = ask_others(config, &tls.dialer());
+        let unclear = others(config).zip(&answers).filter_map(|(peer, answer)| match answer {
+            Answer::Unclear(why) => Some(format!("{peer}: {why}")),
+            Answer::Cluster(_) | Answer::Founder => None,
+        });
+        let unclear = BTreeSet::from_iter(unclear);
+        let existing = newest(answers);
+        if existing.is_some() || unclear.is_empty() {
             return Ok(existing);
         }
-        let Some(first) = first else { return Ok(None) };
-        let why = match open(config, dialer, first) {
-            Ok(node) if was_formed_by_peers(&node.hello, config) => return Ok(None),
-            Ok(_) => "it was started with other --peers, and doesn't serve yet".to_owned(),
-            Err(why) => format!("{why:#}"),
-        };
-        if why != logged {
+        for node in unclear.difference(&logged) {
             tracing::info!(
-                "waits for node {first}: {why}. That node may have a cluster already. If it has \
-                 none, --wait-for-first-peer=false founds one without it"
+                "waits for node {node}. That node may have a cluster already. If it has none, \
+                 --wait-for-peers=false founds one without it"
             );
-            logged = why;
         }
+        logged = unclear;
         ensure!(keep_waiting(), "stopped before it has joined the cluster");
         std::thread::sleep(PAUSE);
     }
 }
 
-fn was_formed_by_peers(hello: &Hello, config: &Config) -> bool {
-    hello.formed.iter().eq(config.peers.iter().map(|peer| &peer.node))
+/// Fails if a node of the same cluster id dials this one, which is about to found a cluster alone.
+fn listen_for_cluster(
+    config: &Config,
+    tls: &NodeTls,
+    mut keep_waiting: impl FnMut() -> bool,
+) -> Result<()> {
+    // No other node can have a random cluster id, or know a port that the system has yet to choose.
+    let has_port = config.listeners[0].reach.listen.iter().all(|address| address.port() != 0);
+    let Some(cluster) = config.cluster_id.as_ref().filter(|_| has_port && !config.ephemeral) else {
+        return Ok(());
+    };
+    let port = EmptyPort::open(config, tls)?;
+    tracing::info!("listens for {LISTENING:?} whether a cluster '{cluster}' exists already");
+    let until = Instant::now() + LISTENING;
+    while port.caller().is_none() && Instant::now() < until {
+        ensure!(keep_waiting(), "stopped before it has founded a cluster");
+        std::thread::sleep(PAUSE);
+    }
+    let Some(caller) = port.caller() else { return Ok(()) };
+    let own = config.node_id;
+    bail!(
+        "node {caller} has a cluster '{cluster}' with a node at this address, so this one founds no \
+         second cluster. Start it with its own data directory. If that is gone, start it with a new \
+         --node-id, --join and --peers, and run 'hutong cluster remove {own}' and 'hutong \
+         cluster add' at node {caller}"
+    )
 }
 
-fn open(config: &Config, dialer: &Dialer, peer: &Peer) -> Result<NodeConnection> {
-    let cluster_id = config.cluster_id.as_deref().unwrap_or_default();
-    NodeConnection::open_by(dialer, &peer.host, peer.port, cluster_id, TIMEOUT)
+fn was_formed_by_peers(hello: &Hello, config: &Config) -> bool {
+    hello.formed.iter().eq(config.peers.iter().map(|peer| &peer.node))
 }
 
 fn wait_for_id(
@@ -180,24 +225,50 @@ fn wait_for_id(
             bail!("stopped before it has joined the cluster");
         }
         std::thread::sleep(PAUSE);
-        let both = existing.into_iter().chain(ask_others(&config, dialer));
+        let both = existing.into_iter().chain(newest(ask_others(&config, dialer)));
         existing = both.max_by_key(|cluster| cluster.layout.epoch);
     }
 }
 
-/// Asks all other nodes at the same time, and returns the answer with the newest layout. The nodes
-/// of a cluster that is still forming have no layout.
-fn ask_others(config: &Config, dialer: &Dialer) -> Option<Existing> {
-    let ask = |peer: &Peer| {
-        let mut node = open(config, dialer, peer).ok()?;
-        let layout = wire::layout(&node.ask(&Request::Layout).ok()?).ok()??;
-        Some(Existing { hello: node.hello, layout })
-    };
+fn others(config: &Config) -> impl Iterator<Item = &Peer> {
+    config.peers.iter().filter(|peer| peer.node != config.node_id)
+}
+
+/// Asks all other nodes at the same time, and returns their answers in the order of `--peers`.
+fn ask_others(config: &Config, dialer: &Dialer) -> Vec<Answer> {
     std::thread::scope(|scope| {
-        let others = config.peers.iter().filter(|peer| peer.node != config.node_id);
-        let asking =
-            others.flat_map(|peer| std::thread::Builder::new().spawn_scoped(scope, || ask(peer)));
-        let answers = Vec::from_iter(asking).into_iter().filter_map(|thread| thread.join().ok()?);
-        answers.max_by_key(|cluster| cluster.layout.epoch)
+        let asking = others(config).map(|peer| {
+            std::thread::Builder::new().spawn_scoped(scope, move || ask(config, dialer, peer))
+        });
+        let answers = Vec::from_iter(asking).into_iter().map(|thread| {
+            thread?.join().map_err(|_| Error::msg("the thread that asks it has failed"))?
+        });
+        let answers = answers.map(|answer: Result<Answer>| {
+            answer.unwrap_or_else(|why| Answer::Unclear(format!("{why:#}")))
+        });
+        answers.collect()
     })
+}
+
+/// Asks a node for its layout. The nodes of a cluster that is still forming have none.
+fn ask(config: &Config, dialer: &Dialer, peer: &Peer) -> Result<Answer> {
+    let cluster_id = config.cluster_id.as_deref().unwrap_or_default();
+    let mut node = NodeConnection::open_by(dialer, &peer.host, peer.port, cluster_id, TIMEOUT)?;
+    let layout = wire::layout(&node.ask(&Request::Layout)?)?;
+    let hello = node.hello;
+    Ok(match layout {
+        Some(layout) => Answer::Cluster(Box::new(Existing { hello, layout })),
+        None if hello.node != peer.node => Answer::Unclear(format!("node {} is there", hello.node)),
+        None if was_formed_by_peers(&hello, config) => Answer::Founder,
+        None => Answer::Unclear("it was started with other --peers, and doesn't serve yet".into()),
+    })
+}
+
+/// The cluster with the newest layout among these answers.
+fn newest(answers: Vec<Answer>) -> Option<Existing> {
+    let clusters = answers.into_iter().filter_map(|answer| match answer {
+        Answer::Cluster(cluster) => Some(*cluster),
+        Answer::Founder | Answer::Unclear(_) => None,
+    });
+    clusters.max_by_key(|cluster| cluster.layout.epoch)
 }

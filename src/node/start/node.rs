@@ -26,7 +26,7 @@ use crate::config::peers::Peer;
 use crate::config::settling::Settling;
 use crate::config::{ByteSize, Config, CpuPlacement, RestConfig, Timings};
 use crate::data_dir::unused::Unused;
-use crate::data_dir::{DataDir, known_nodes, random, read_facts, vote_copies};
+use crate::data_dir::{DataDir, known_nodes, random, read_facts, second_cluster, vote_copies};
 use crate::disk::disk_room;
 use crate::disk::journal_files::{Durability, JournalFiles};
 use crate::disk::ring::Ring;
@@ -142,7 +142,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
         tell_started();
         inbox.is_empty()
     };
-    let mut asked = founding::decide(asked, &security.tls.dialer(), keep_waiting)?;
+    let mut asked = founding::decide(asked, &security.tls, keep_waiting)?;
     let config = &with_stored_shards(&asked);
     let ask = |config: &Config| {
         tell_started();
@@ -566,7 +566,10 @@ fn wait(
                 }
             }
             MainEvent::Shard(_, Milestone::Stopped) => running -= 1,
-            MainEvent::Shard(shard, Milestone::Fatal(reason)) => bail!("shard {shard}: {reason}"),
+            MainEvent::Shard(shard, Milestone::Fatal(reason)) => {
+                second_cluster::note(&config.data_dir, &reason);
+                bail!("shard {shard}: {reason}");
+            }
             MainEvent::Signal(signal) if stop_by.is_some() => {
                 // Some supervisors send the signal twice, to the process and to its process group.
                 if stop_by.is_some_and(|by| Instant::now() + STOP_TIMEOUT > by + SIGNAL_PAUSE) {

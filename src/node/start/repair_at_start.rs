@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use flume::RecvTimeoutError;
 
-use super::answer_at_start::Answers;
+use super::answer_at_start::answer_at_start;
 use crate::data_dir::{group_dir, segment_path};
 use crate::disk::segment_source::DirSource;
 use crate::net::journal_client::JournalClient;
@@ -84,7 +84,7 @@ pub fn repair_at_start(
                      what is damaged"
                 );
             }
-            answers.get_or_insert_with(|| Answers::begin(config, tls, dir, sockets));
+            answers.get_or_insert_with(|| answer_at_start(config, tls, dir, sockets));
             let write = &mut |target, at, bytes: &[u8]| {
                 write_to(dir, group, target, at, bytes)?;
                 if target == Target::Vote {

@@ -29,6 +29,7 @@
 //! - `node_health`: the tagged field that tells of a hung disk, a failed link or an old catalog
 //! - `admin_fields`: the tagged fields by which commands get current data, and prepare ACLs
 //! - `rights_fields`: the tagged field by which a client asks for its rights on any names
+//! - `silent_nodes`: the tagged field that names the nodes which may not know of a change
 //! - `records_end`: the tagged field in which ListOffsets says where the last record is
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
@@ -79,6 +80,7 @@ pub mod response_errors;
 pub mod rights_fields;
 pub mod share;
 pub mod share_offsets;
+pub mod silent_nodes;
 pub mod slice;
 pub mod snapshot_progress;
 pub mod topic_id_requests;

@@ -53,11 +53,13 @@ pub struct DeletedTopic {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deletion {
     /// The same as a request without the field, but the response tells each topic's [`Fate`].
-    Usual = 1,
+    Usual,
     /// Deletes existing topics for good.
-    Final = 2,
+    Final,
+    /// Like `Final`, but doesn't wait for the nodes that may still take the topics' records.
+    Forced,
     /// Purges topics in the trash, which the request names by their ids.
-    Purge = 3,
+    Purge,
 }
 
 /// What has become of a deleted topic.
@@ -137,17 +139,27 @@ impl Restore {
 }
 
 impl Deletion {
+    /// The value of the field. A broker that only reads the first byte takes `Forced` for `Final`.
+    fn field(self) -> &'static [u8] {
+        match self {
+            Deletion::Usual => &[1],
+            Deletion::Final => &[2],
+            Deletion::Forced => &[2, 1],
+            Deletion::Purge => &[3],
+        }
+    }
+
     /// Makes a request do this kind of deletion.
     pub fn tag(self, request: DeleteTopicsRequest) -> DeleteTopicsRequest {
-        request.with_unknown_tagged_field(TAG, Bytes::copy_from_slice(&[self as u8]))
+        request.with_unknown_tagged_field(TAG, Bytes::from_static(self.field()))
     }
 
     /// The kind of deletion that a request names.
     pub fn of(request: &DeleteTopicsRequest) -> Option<Deletion> {
-        let number = *request.unknown_tagged_fields.get(&TAG)?.first()?;
-        [Deletion::Usual, Deletion::Final, Deletion::Purge]
+        let field = request.unknown_tagged_fields.get(&TAG)?;
+        [Deletion::Usual, Deletion::Forced, Deletion::Final, Deletion::Purge]
             .into_iter()
-            .find(|deletion| *deletion as u8 == number)
+            .find(|deletion| field.starts_with(deletion.field()))
     }
 }
 

@@ -34,7 +34,7 @@ fn what_only_a_dead_node_has_is_not_taken_for_moved() {
     assert!(refused.contains("lies on node 2, of which 0 can be reached"), "{refused}");
     assert!(refused.contains("delete these (single)"), "{refused}");
 
-    cluster.purge_topic(0, "single");
+    cluster.give_up_topic(0, "single");
     cluster.change(0, Change::Remove { node }).expect("nothing is lost by it any more");
     cluster.run_ms(3000);
     assert_eq!([0, 1].map(|node| cluster.groups_of(node)), [2, 2]);
@@ -204,7 +204,7 @@ fn a_node_that_dies_while_it_leaves_is_only_forgotten_once_its_topics_are_delete
             refused.contains("lies on node 3, of which 0") && refused.contains("(t)"),
             "{refused}"
         );
-        cluster.purge_topic(0, "t");
+        cluster.give_up_topic(0, "t");
         cluster.change(0, Change::Remove { node: NODE }).expect("its group is given up");
         cluster.run_ms(3000);
         cluster.change(0, Change::Forget { node: NODE }).expect("it is forgotten");

@@ -13,6 +13,8 @@ use crate::tls::Ca;
 use crate::waiting::{PATIENCE, wait_until};
 
 const SASL: &str = "--listeners SASL_PLAINTEXT://127.0.0.1:{port}";
+/// Lets a new node make its data directory although the other one never starts.
+const ALONE: &str = "--wait-for-peers=false";
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
@@ -76,7 +78,7 @@ fn a_new_node_is_open_to_other_machines_only_on_request() {
 #[test]
 fn a_directory_whose_cluster_never_formed_is_not_made_anew_with_an_open_listener() {
     let mut node =
-        Broker::member(0, &[free_ports(1), free_ports(1)]).with_flags(&["--groups", "2"]);
+        Broker::member(0, &[free_ports(1), free_ports(1)]).with_flags(&["--groups", "2", ALONE]);
     node.spawn();
     node.wait_for_line("it serves once a majority", PATIENCE);
     node.kill();
@@ -118,7 +120,9 @@ fn all_nodes_of_a_new_cluster_serve_with_acls_on() {
     }
 
     // Its next start would be refused, since it would have seen ACLs.
-    let mut lax = Broker::member(0, &[free_ports(1), free_ports(1)]).with_flags(&words(&flags));
+    let mut lax = Broker::member(0, &[free_ports(1), free_ports(1)])
+        .with_flags(&words(&flags))
+        .with_flags(&[ALONE]);
     lax.set_flag("--peer-security", "accept");
     assert!(lax.try_start().unwrap_err().contains("--peer-security required"));
 }

@@ -203,7 +203,7 @@ impl Layout {
                 "these are in the trash ({}), so run 'hutong topic purge' for them",
                 named(deleted)
             ),
-            _ => format!("delete these ({}), or name them with --delete-topics", named(topics)),
+            _ => format!("delete these ({}): name them with --delete-topics", named(topics)),
         };
         Some(format!(
             "Start them again. If they are gone for good, so are the records that topics have \

@@ -17,6 +17,17 @@ pub struct CatalogMark {
     pub access_version: u64,
 }
 
+/// What is known of the catalog by which another node serves its clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NodeCatalog {
+    #[default]
+    Unknown,
+    /// The node's catalog has at least this version.
+    Version(u64),
+    /// The node has stopped in order. It catches up before it serves again.
+    Stopped,
+}
+
 /// Whether this node's catalog has stayed behind that of another node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Staleness {

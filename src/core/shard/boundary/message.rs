@@ -11,7 +11,9 @@ use kafka_protocol::messages::describe_quorum_response::PartitionData;
 
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::endpoints::Endpoints;
-use crate::shard::boundary::gossip::{CatalogMark, InSync, MembersTold, Overview, ShardReport};
+use crate::shard::boundary::gossip::{
+    CatalogMark, InSync, MembersTold, NodeCatalog, Overview, ShardReport,
+};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Now;
@@ -64,6 +66,8 @@ pub enum ShardMessage {
     Confirmed { agreed: Option<Now> },
     /// To shard 0: another node has told the sender of a newer catalog.
     NewerCatalog(CatalogMark),
+    /// From shard 0: news of another node's catalog.
+    CatalogOf { node: NodeId, catalog: NodeCatalog },
     /// From shard 0: the state of the nodes has changed.
     Overview(Box<Overview>),
     /// The set of a group's in-sync replicas has changed.
@@ -130,6 +134,7 @@ impl ShardMessage {
             | ShardMessage::WantsConfirmation
             | ShardMessage::Confirmed { .. }
             | ShardMessage::NewerCatalog(_)
+            | ShardMessage::CatalogOf { .. }
             | ShardMessage::Overview(_)
             | ShardMessage::InSync(_)
             | ShardMessage::Members { .. }

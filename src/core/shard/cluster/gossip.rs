@@ -7,13 +7,15 @@ use crate::metadata::BalanceMode;
 use crate::metadata::layout::loads::PartitionLoad;
 use crate::replica::ballot::HeardLeader;
 use crate::shard::boundary::config::ShardConfig;
-use crate::shard::boundary::gossip::{GroupReport, InSync, Overview, ShardReport, Staleness};
+use crate::shard::boundary::gossip::{
+    GroupReport, InSync, NodeCatalog, Overview, ShardReport, Staleness,
+};
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::work::ClusterWork;
 use crate::shard::log::moves::sizes;
-use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::ids::{CATALOG_SHARD, NodeId, RaftGroupId};
 use hutong_protocol::model::time::{Now, Time};
 
 /// How often a node sends gossip if nothing has changed.
@@ -164,8 +166,17 @@ impl ClusterWork<'_> {
         self.cluster.view.tell_shards(&ShardMessage::Node { id, node }, self.outputs);
     }
 
+    /// On shard 0: notes what is known of another node's catalog, and tells the other shards. They
+    /// go by shard 0 alone, since only it sees a node's connections and gossip in their order.
+    pub(crate) fn spread_catalog(&mut self, node: NodeId, catalog: NodeCatalog) {
+        if self.config.shard == CATALOG_SHARD && self.cluster.view.learn_catalog(node, catalog) {
+            self.cluster.view.tell_shards(&ShardMessage::CatalogOf { node, catalog }, self.outputs);
+        }
+    }
+
     /// A node has announced a clean shutdown.
     pub(crate) fn on_node_leaves(&mut self, id: NodeId, now: Now) {
+        self.spread_catalog(id, NodeCatalog::Stopped);
         self.cluster.view.leaves(id, now.time);
         self.cluster.view.tell_shards(&ShardMessage::Leaves { id }, self.outputs);
     }

@@ -114,6 +114,9 @@ impl Holding<'_> {
         let shard = self.cluster.shard();
         let own = groups_of_shard(layout, shard, self.config.shards);
         self.peers.follow(layout, self.cluster.addresses(), own.clone(), now);
+        if self.control.has_catalog() {
+            self.peers.follow_founding(self.config, &self.control.catalog);
+        }
         for group in own {
             self.create_if_missing(layout, group);
         }

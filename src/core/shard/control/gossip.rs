@@ -22,7 +22,8 @@ impl Controlling<'_> {
         let gossip = Gossip {
             node: own,
             age_ms: 0,
-            catalog,
+            // Without a version, the gossip tells that this node takes no more requests.
+            catalog: catalog.filter(|_| !matches!(self.state, State::Stopping | State::Stopped)),
             is_out_of_date: staleness != Staleness::Current,
             hears: heard.collect(),
             leads: self.cluster.view.in_sync_with(own).cloned().collect(),

@@ -94,6 +94,14 @@ impl Peers {
             // knows that it can't be.
             return self.close(reply.connection, now);
         }
+        if !is_admin_client
+            && let Some(refusal) = &refusal
+            && let Some(stranger) = self.stranger_to_hear(&hello, refusal)
+        {
+            self.links.entry(reply.connection).and_modify(|link| link.stranger = Some(stranger));
+            let answer = Ok(self.hello.clone());
+            return self.answer(reply, |out| hello::put_hello_answer(&answer, out));
+        }
         let answer = match &refusal {
             None => Ok(self.hello.clone()),
             Some(refusal) => Err(Refusal { speaks: self.hello.version, ..refusal.clone() }),

@@ -146,6 +146,12 @@ impl Peers {
             let Some(link) = self.links.get_mut(&connection) else { return Ok(()) };
             match frame.kind {
                 Kind::Request => {
+                    if let Some(stranger) = link.stranger {
+                        let request = Request::decode(frame.payload);
+                        let request = request.map_err(|error| error.to_string())?;
+                        self.on_verdict(connection, stranger, &request, now);
+                        return Ok(());
+                    }
                     link.incoming.check(frame.serial).map_err(|error| error.to_string())?;
                     self.take_request(connection, &frame, bytes, now)?;
                 }

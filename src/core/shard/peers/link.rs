@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::peers::founder::Stranger;
 use crate::shard::peers::trust::Trust;
 use hutong_protocol::duplex::{HEAD_BYTES, Incoming, Kind, Outstanding, Serial, head};
 use hutong_protocol::limits::PEER_REQUESTS_MAX;
@@ -114,6 +115,8 @@ pub struct Link {
     pub dialed: Option<RemoteShard>,
     /// The shard at the other end, once the handshake is done.
     pub peer: Option<Peer>,
+    /// The other side, if it is no node of the cluster and only gives its verdict (`founder`).
+    pub stranger: Option<Stranger>,
     /// Whether the other side has accepted this node. Any request after its hello shows that.
     pub has_accepted: bool,
     /// The epoch of the layout that the other side follows. It is reset to 0 when that layout is
@@ -154,6 +157,7 @@ impl Link {
         Link {
             dialed,
             peer: None,
+            stranger: None,
             has_accepted: false,
             epoch: 0,
             told_epoch: 0,

@@ -24,6 +24,7 @@
 //! - `handshake`: checks who the other node is, and which protocol version both nodes speak
 //! - `trust`: the permission that each request needs
 //! - `refusal`: why two nodes refuse to work together
+//! - `founder`: lets a node find out that it has founded a second cluster
 //! - `speaking`: sends requests to other nodes
 //! - `hearing`: receives the requests and answers of other nodes
 //! - `relay`: routes requests around failed links, through other nodes
@@ -38,6 +39,7 @@ use crate::metadata::Layout;
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::output::{Output, ResponseSlice};
 use crate::shard::peers::dials::Dials;
+use crate::shard::peers::founder::Founder;
 use crate::shard::peers::greetings::Missed;
 use crate::shard::peers::hello::Hello;
 use crate::shard::peers::link::{Asked, Link, Peer, RemoteShard};
@@ -51,6 +53,7 @@ use hutong_protocol::model::time::Time;
 
 pub mod backup_point;
 mod dials;
+pub mod founder;
 mod greetings;
 pub mod handshake;
 mod hearing;
@@ -108,6 +111,8 @@ pub struct Peers {
     dialed: u64,
     events: Vec<PeerEvent>,
     refused: Refused,
+    /// `None` unless this node has founded its cluster from an empty data directory.
+    founder: Option<Founder>,
     /// Connections with frames that weren't handled yet.
     heard: Vec<ConnectionId>,
     /// Connections that the other side or the network has closed.
@@ -174,6 +179,7 @@ impl Peers {
             dialed: 0,
             events: Vec::new(),
             refused: Refused::default(),
+            founder: None,
             heard: Vec::new(),
             gone: Vec::new(),
             dirty: BTreeSet::new(),

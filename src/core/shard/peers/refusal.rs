@@ -14,7 +14,7 @@ pub use crate::shard::peers::hello::Refusal;
 
 /// How many reasons for refusals are remembered. The limit is needed because any process that
 /// connects may claim any node id.
-const REFUSED_MAX: usize = 2 * NODES_MAX;
+pub(super) const REFUSED_MAX: usize = 2 * NODES_MAX;
 
 /// Part of the text of the refusal that keeps a node from founding an existing cluster again. The
 /// refused node recognizes the refusal by these words.
@@ -220,7 +220,7 @@ impl Peers {
     }
 
     /// Whether this node's cluster exists, and the other node wants to found one together with it.
-    fn is_founded_again_by(&self, hello: &Hello) -> bool {
+    pub(super) fn is_founded_again_by(&self, hello: &Hello) -> bool {
         let is_alone = self.members.len() == 1;
         let exists = is_alone || self.has_cluster();
         // A node that has become its cluster's only member still lists the former founders in its
@@ -281,7 +281,8 @@ impl Peers {
         // stops if it has no cluster yet. Otherwise the refusing node may be the new one.
         let must_not_found = refusal.why.contains(FOUNDS_AGAIN) && !self.has_cluster();
         if must_not_found || (refusal.is_lost && !self.directories.contains_key(&by)) {
-            let reason = format!("node {by} refuses this one: {}", refusal.why);
+            let cure = if refusal.is_lost { self.how_to_replace(by) } else { String::new() };
+            let reason = format!("node {by} refuses this one: {}{cure}", refusal.why);
             self.events.push(PeerEvent::Lost { reason });
         }
     }

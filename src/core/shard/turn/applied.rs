@@ -151,6 +151,8 @@ impl Shard {
         for key in self.cluster.control.take_deleted() {
             self.apis.fetches.on_deleted(key);
             self.follow_trash(key, now);
+            // The answer to the deletion may wait for this node's gossip.
+            self.cluster.hurry_gossip();
         }
         let (fetches, mut context) = self.fetching();
         fetches.advance(now.time, &mut context);

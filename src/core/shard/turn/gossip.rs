@@ -2,7 +2,7 @@
 //! a node's clock, catalog, links and replicas.
 
 use crate::shard::Shard;
-use crate::shard::boundary::gossip::{CatalogMark, Overview};
+use crate::shard::boundary::gossip::{CatalogMark, NodeCatalog, Overview};
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::output::Output;
 use crate::shard::cluster::gossip::GOSSIP_INTERVAL;
@@ -65,7 +65,10 @@ impl Shard {
         if !self.controlling().is_some_and(|mut control| control.hear_gossip(&gossip, now)) {
             return;
         }
-        let Gossip { node, catalog, leads, shards, rack, endpoints, .. } = gossip;
+        let Gossip { node, age_ms, catalog, leads, shards, rack, endpoints, .. } = gossip;
+        let version = catalog.map(|mark| mark.version);
+        let known = self.cluster.view.catalog_of(node).after_gossip(version, age_ms > 0);
+        self.cluster_work().spread_catalog(node, known);
         if let Some(mark) = catalog {
             self.on_catalog_mark(mark, now);
         }
@@ -104,6 +107,9 @@ impl Shard {
 
     /// On shard 0: passes an overview of the nodes to all shards, if it is new.
     pub(super) fn spread_overview(&mut self, overview: Overview, now: Time) {
+        for node in self.cluster.view.may_be_back() {
+            self.cluster_work().spread_catalog(node, NodeCatalog::Unknown);
+        }
         if self.cluster_work().tell_overview(&overview) {
             self.follow_overview(overview, now);
         }

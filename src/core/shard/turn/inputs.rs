@@ -102,6 +102,7 @@ impl Shard {
             Input::Shutdown => {
                 if self.state != State::Stopped {
                     self.state = State::Stopping;
+                    self.cluster.hurry_gossip();
                 }
             }
             // `Shard::handle` has already given these events to their connections.
@@ -148,6 +149,9 @@ impl Shard {
             }
             ShardMessage::Confirmed { agreed } => self.on_confirmed(agreed, now),
             ShardMessage::NewerCatalog(mark) => self.on_catalog_mark(mark, now.time),
+            ShardMessage::CatalogOf { node, catalog } => {
+                self.cluster.view.learn_catalog(node, catalog);
+            }
             ShardMessage::Overview(overview) => self.follow_overview(*overview, now.time),
             ShardMessage::InSync(in_sync) => _ = self.cluster_work().learn_in_sync(&in_sync),
             ShardMessage::Members { group, told } => {

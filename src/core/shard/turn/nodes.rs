@@ -2,6 +2,7 @@
 
 use crate::journal::buffer::Buffer;
 use crate::shard::Shard;
+use crate::shard::boundary::gossip::NodeCatalog;
 use crate::shard::boundary::input::Input;
 use crate::shard::boundary::message::{Leader, Node};
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -62,6 +63,9 @@ impl Shard {
             self.poll_readers(now.time);
             if self.apis.admin_requests.has_elections() {
                 self.admin(now).check_elections();
+            }
+            if self.apis.admin_requests.has_deletions() {
+                self.admin(now).poll_deletions();
             }
             let is_open = |request| self.apis.admin_requests.is_open(request);
             self.cluster.control.repeat_lost(
@@ -301,6 +305,7 @@ impl Shard {
 
     fn on_node_up(&mut self, id: NodeId, node: Node) {
         self.cluster_work().spread_node(id, node);
+        self.cluster_work().spread_catalog(id, NodeCatalog::Unknown);
         self.cluster_work().tell_leads_to(id);
         // The other node must know this node's time before it gets any answer that confirms its
         // catalog, because the confirmation also compares the clocks.

@@ -108,10 +108,19 @@ impl Shard {
         {
             control.poll_growth(now.time);
         }
+        // Group 0 is current once it has a leader, but may still lack that leader's last entries.
+        // Deletions rely on a node that has stopped to catch up before it serves.
+        let to_reach = self.cluster.view.version_to_reach();
+        if to_reach.is_none() && self.serving.ready_by.is_none() {
+            return;
+        }
+        let has_caught_up =
+            to_reach.is_some_and(|version| self.cluster.control.catalog.version >= version);
         let until = *self.serving.ready_by.get_or_insert(now.time + OTHERS_MAX);
         // A group that is installing a snapshot isn't waited for: its other members serve it.
         let all_current =
             self.groups.iter().all(|group| group.is_current() || group.is_installing())
+                && has_caught_up
                 && self.cluster.view.is_complete()
                 && !self.admission().lacks_first_user()
                 && !self.control_plane.as_ref().is_some_and(|plane| plane.growth.is_proposed)

@@ -139,6 +139,11 @@ impl Cluster {
         self.delete_by(node, &Deletion::Final.tag(delete_topics(6, &[name])));
     }
 
+    /// Deletes a topic as `hutong cluster remove --delete-topics` does, without waiting for its nodes.
+    pub fn give_up_topic(&mut self, node: usize, name: &str) {
+        self.delete_by(node, &Deletion::Forced.tag(delete_topics(6, &[name])));
+    }
+
     fn delete_by(&mut self, node: usize, request: &DeleteTopicsRequest) {
         let answer = self.call_within(node, 6, request, 1000);
         assert_eq!(ErrorCode(answer.responses[0].error_code), ErrorCode::NONE);

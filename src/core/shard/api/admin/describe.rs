@@ -181,6 +181,7 @@ impl Admin<'_> {
                 self.cluster_operations(request.include_cluster_authorized_operations),
             );
         self.tell_if_up_to_date(&request, &mut response);
+        self.tell_silent_nodes(&request, &mut response);
         if let Some(names) = asked_names(&request) {
             self.granted_on(&names).tag(&mut response);
         }

@@ -49,6 +49,7 @@ pub mod acls;
 pub mod bucket_health;
 mod clients;
 mod configs;
+mod deletions;
 pub mod describe;
 mod elections;
 pub mod features;
@@ -60,6 +61,7 @@ pub mod reassignments;
 pub mod records;
 mod resets;
 mod share_offsets;
+mod silent_nodes;
 pub mod topics;
 mod trash;
 pub mod users;
@@ -101,6 +103,8 @@ pub struct AdminRequests {
     losses: losses::Inquiries,
     /// The elections for which the ElectLeaders requests among `requests` wait.
     elections: BTreeMap<usize, elections::Election>,
+    /// The topics for whose nodes the DeleteTopics requests among `requests` wait.
+    deletions: BTreeMap<usize, deletions::Deletions>,
 }
 
 #[derive(Debug)]
@@ -182,6 +186,9 @@ impl AdminRequests {
         result: &Result<Applied, CatalogError>,
         connections: &mut Connections,
     ) {
+        if self.holds_answer(id, part, result) {
+            return;
+        }
         self.done(id, connections, |response| match response {
             Response::CreateTopics(response) => topics::fill_created(response, part, result),
             Response::DeleteTopics(response) => topics::fill_deleted(response, part, result),
@@ -219,6 +226,7 @@ impl AdminRequests {
         let AdminRequest { request_context, deadline, response, .. } = request;
         self.deadlines.remove(&(deadline, id));
         self.elections.remove(&id);
+        self.deletions.remove(&id);
         match &response {
             Response::CreateTopics(response) => connections.respond(request_context, response),
             Response::DeleteTopics(response) => connections.respond(request_context, response),
@@ -305,10 +313,28 @@ impl Admin<'_> {
         &mut self,
         request_context: RequestContext,
         deadline: Time,
-        mut response: Response,
+        response: Response,
         commands: impl IntoIterator<Item = (usize, Command)>,
         validate_only: bool,
     ) {
+        let (id, valid) =
+            self.begin_parts(request_context, deadline, response, commands, validate_only);
+        for (part, command) in valid {
+            self.propose_part(id, part, command);
+        }
+        self.requests.answer_if_complete(id, self.connections);
+    }
+
+    /// Checks the commands of a request, and begins the request. Returns its number, and the commands
+    /// for which it waits.
+    fn begin_parts(
+        &mut self,
+        request_context: RequestContext,
+        deadline: Time,
+        mut response: Response,
+        commands: impl IntoIterator<Item = (usize, Command)>,
+        validate_only: bool,
+    ) -> (usize, Vec<(usize, Command)>) {
         let may_refuse = quotas::knows_quota_error(&response, request_context.version());
         let mut proposed = Vec::new();
         for (part, command) in commands {
@@ -326,11 +352,13 @@ impl Admin<'_> {
         let missing = proposed.len();
         let requests = &mut *self.requests;
         let id = requests.begin(request_context, deadline, response, missing, self.connections);
-        for (part, command) in proposed {
-            let waiter = CommandWaiter::Admin { request: id, part };
-            self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
-        }
-        self.requests.answer_if_complete(id, self.connections);
+        (id, proposed)
+    }
+
+    /// Proposes the command for the entry `part` of the request `id`.
+    fn propose_part(&mut self, id: usize, part: usize, command: Command) {
+        let waiter = CommandWaiter::Admin { request: id, part };
+        self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
     }
 }
 

@@ -307,7 +307,7 @@ impl Admin<'_> {
             results.push(result);
             commands.push((topic.is_some() && is_allowed && !again).then(|| {
                 let terms = terms.clone();
-                match has_trash && deletion != Some(Deletion::Final) {
+                match has_trash && !matches!(deletion, Some(Deletion::Final | Deletion::Forced)) {
                     true => {
                         Command::Trash(TrashChange::Put { id, terms, at: TrashChange::UNDATED })
                     }
@@ -315,10 +315,15 @@ impl Admin<'_> {
                 }
             }));
         }
-        let response = DeleteTopicsResponse::default().with_responses(results);
-        let response = Response::DeleteTopics(response);
         let deadline = self.deadline_after(request.timeout_ms);
-        self.run(request_context, deadline, response, commands, false);
+        let response = DeleteTopicsResponse::default().with_responses(results);
+        match deletion == Some(Deletion::Forced) || !self.cluster.has_others() {
+            true => {
+                let response = Response::DeleteTopics(response);
+                self.run(request_context, deadline, response, commands, false);
+            }
+            false => self.run_deletions(request_context, deadline, response, commands),
+        }
     }
 
     /// Handles a CreatePartitions request.

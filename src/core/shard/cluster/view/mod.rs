@@ -1,6 +1,7 @@
 //! Which nodes lead which groups, and their addresses. Each shard of each node is a Kafka broker.
 //!
 //! - `brokers`: the brokers and their addresses, as reported to clients
+//! - `catalogs`: which changes of the catalog the other nodes are known to have
 //! - `members`: the actual members of each group, which may differ from the layout
 //! - `replicas`: the replicas of a group as reported to clients, and which are in sync
 
@@ -10,7 +11,7 @@ use crate::metadata::Terms;
 use crate::metadata::layout::{Layout, LayoutNode};
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::endpoints::SHARD_IN_HOST;
-use crate::shard::boundary::gossip::{InSync, MembersTold, Overview};
+use crate::shard::boundary::gossip::{InSync, MembersTold, NodeCatalog, Overview};
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::output::Output;
 use hutong_protocol::limits::GROUPS_MAX;
@@ -19,6 +20,7 @@ use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
 
 mod brokers;
+mod catalogs;
 pub(super) mod members;
 pub(crate) mod replicas;
 
@@ -56,6 +58,8 @@ pub struct ClusterView {
     /// The members of each group, as its leader has last told them.
     told_members: BTreeMap<RaftGroupId, MembersTold>,
     pub overview: Overview,
+    /// What is known of the other nodes' catalogs.
+    catalogs: BTreeMap<NodeId, NodeCatalog>,
     /// Groups that this node led until recently, and whose new leader isn't known yet.
     resigned: BTreeSet<RaftGroupId>,
     /// Whether more than half of the nodes are reachable, including this one.
@@ -99,6 +103,7 @@ impl ClusterView {
             once_in_sync: BTreeMap::new(),
             told_members: BTreeMap::new(),
             overview: Overview::default(),
+            catalogs: BTreeMap::new(),
             has_transactions: false,
             has_leavers: false,
             lingering: BTreeMap::new(),

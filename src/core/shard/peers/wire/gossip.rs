@@ -21,7 +21,7 @@ pub struct Gossip {
     pub node: NodeId,
     /// The age of this gossip in milliseconds. It is 0 unless third nodes have forwarded it.
     pub age_ms: u32,
-    /// The version of the node's catalog. `None` while the node starts.
+    /// The version of the node's catalog. `None` while the node starts or stops.
     pub catalog: Option<CatalogMark>,
     pub is_out_of_date: bool,
     /// The nodes that this node has heard lately.
