@@ -1,8 +1,8 @@
 //! Listens for other nodes while this one has no data, and hasn't decided yet to found a cluster.
 //!
-//! Empty nodes wait for each other's answers, so each must answer while it waits. It says that it has
-//! no layout, and its hello has no data directory. The port also shows whether a cluster already
-//! counts on a node at this address: the nodes of that cluster keep dialing it.
+//! Empty nodes wait for each other's answers, so each must answer while it waits. It says that it
+//! has no layout, and its hello has no data directory. The port also shows whether a cluster
+//! already counts on a node at this address: the nodes of that cluster keep dialing it.
 
 use std::sync::{Arc, OnceLock};
 

@@ -2,9 +2,9 @@
 //!
 //! Nodes with empty directories can be a majority of their `--peers`. If their cluster exists
 //! already, they would found a second one with the same id. So a node first waits until all others
-//! have answered, since any of them may have the cluster. A node without `--peers` has nobody to ask.
-//! It listens for a moment, since the nodes of an existing cluster would dial it. If those are away,
-//! a later handshake with one of them ends the new node (`shard/peers/founder`).
+//! have answered, since any of them may have the cluster. A node without `--peers` has nobody to
+//! ask. It listens for a moment, since the nodes of an existing cluster would dial it. If those are
+//! away, a later handshake with one of them ends the new node (`shard/peers/founder`).
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -178,9 +178,9 @@ fn listen_for_cluster(
     let Some(caller) = port.caller() else { return Ok(()) };
     let own = config.node_id;
     bail!(
-        "node {caller} has a cluster '{cluster}' with a node at this address, so this one founds no \
-         second cluster. Start it with its own data directory. If that is gone, start it with a new \
-         --node-id, --join and --peers, and run 'hutong cluster remove {own}' and 'hutong \
+        "node {caller} has a cluster '{cluster}' with a node at this address, so this one founds \
+         no second cluster. Start it with its own data directory. If that is gone, start it with a \
+         new --node-id, --join and --peers, and run 'hutong cluster remove {own}' and 'hutong \
          cluster add' at node {caller}"
     )
 }

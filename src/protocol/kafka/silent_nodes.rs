@@ -1,5 +1,5 @@
-//! The tagged field of Metadata by which a command learns which nodes may not know of its change, in
-//! the notation of `model::codec`. Kafka's brokers skip tags that they don't know.
+//! The tagged field of Metadata by which a command learns which nodes may not know of its change,
+//! in the notation of `model::codec`. Kafka's brokers skip tags that they don't know.
 
 use std::collections::BTreeSet;
 

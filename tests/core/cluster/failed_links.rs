@@ -176,7 +176,7 @@ fn a_node_that_misses_a_change_steps_back_until_it_has_caught_up() {
     cluster.run_coarsely_ms(3000);
     let idle = cluster.new_connection(4);
     clog_catalog_of_node_4(&mut cluster);
-    cluster.delete_topic(2, "t");
+    cluster.give_up_topic(2, "t");
     cluster.run_coarsely_ms(7000);
     assert!(cluster.hung_up(idle) && !takes_record(&mut cluster, 4, partition));
     assert!(cluster.send(4, 12, &metadata(&["t"])).within(&mut cluster, 100).is_none());

@@ -1,10 +1,10 @@
 //! Lets a node find out that it has founded a second cluster.
 //!
-//! A node that has lost its disk may found a cluster with the id of its old one. The old nodes go on
-//! dialing its address. They are strangers to it, and if it refused them at once, they would never
-//! see its hello. So a founder first answers a stranger as if it were a member, and waits for the
-//! stranger's verdict. A stranger that knows the founder's number with another data directory says
-//! so with `Refuse`. Whatever the verdict, the connection is then closed.
+//! A node that has lost its disk may found a cluster with the id of its old one. The old nodes go
+//! on dialing its address. They are strangers to it, and if it refused them at once, they would
+//! never see its hello. So a founder first answers a stranger as if it were a member, and waits for
+//! the stranger's verdict. A stranger that knows the founder's number with another data directory
+//! says so with `Refuse`. Whatever the verdict, the connection is then closed.
 
 use std::collections::BTreeSet;
 

@@ -139,7 +139,8 @@ impl Cluster {
         self.delete_by(node, &Deletion::Final.tag(delete_topics(6, &[name])));
     }
 
-    /// Deletes a topic as `hutong cluster remove --delete-topics` does, without waiting for its nodes.
+    /// Deletes a topic as `hutong cluster remove --delete-topics` does, without waiting for its
+    /// nodes.
     pub fn give_up_topic(&mut self, node: usize, name: &str) {
         self.delete_by(node, &Deletion::Forced.tag(delete_topics(6, &[name])));
     }

@@ -4,10 +4,11 @@
 //! on acknowledging records, and these are lost. So can two nodes with its only two replicas. The
 //! deletion of such a topic has two waits, which both end at the request's deadline:
 //!
-//! 1. The command is held back while those nodes are silent. The topic then stays, so no new one can
-//!    take its name, and the request can be repeated.
-//! 2. The answer is held back until those nodes have applied the command. A node may have gone silent
-//!    just before. A repeated request then finds the topic in the trash, and waits in the same way.
+//! 1. The command is held back while those nodes are silent. The topic then stays, so no new one
+//!    can take its name, and the request can be repeated.
+//! 2. The answer is held back until those nodes have applied the command. A node may have gone
+//!    silent just before. A repeated request then finds the topic in the trash, and waits in the
+//!    same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,7 +31,8 @@ use hutong_protocol::security::audit::AuditEvent;
 const SAFE_VOTERS: usize = 3;
 
 /// A node that is out of date serves no client until it has each change of which it has heard. It
-/// has heard of a deletion if it still gossips this long after it. Older gossip has expired by then.
+/// has heard of a deletion if it still gossips this long after it. Older gossip has expired by
+/// then.
 const HEARD_AFTER: Duration = Duration::from_secs(5);
 
 /// The waiting topics of one DeleteTopics request, by their indexes in the response.
@@ -81,8 +83,8 @@ impl AdminRequests {
         !self.deletions.is_empty()
     }
 
-    /// Takes the result of a command, if it is a deletion whose answer must wait. Returns whether it
-    /// is.
+    /// Takes the result of a command, if it is a deletion whose answer must wait. Returns whether
+    /// it is.
     pub(super) fn holds_answer(
         &mut self,
         id: usize,

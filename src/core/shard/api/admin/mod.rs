@@ -325,8 +325,8 @@ impl Admin<'_> {
         self.requests.answer_if_complete(id, self.connections);
     }
 
-    /// Checks the commands of a request, and begins the request. Returns its number, and the commands
-    /// for which it waits.
+    /// Checks the commands of a request, and begins the request. Returns its number, and the
+    /// commands for which it waits.
     fn begin_parts(
         &mut self,
         request_context: RequestContext,

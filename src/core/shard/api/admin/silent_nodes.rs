@@ -7,8 +7,8 @@ use hutong_protocol::kafka::silent_nodes::SilentNodes;
 use hutong_protocol::model::ids::RaftGroupId;
 
 impl Admin<'_> {
-    /// Adds the silent nodes that have a partition's only replica to a response, if the request asks
-    /// for them.
+    /// Adds the silent nodes that have a partition's only replica to a response, if the request
+    /// asks for them.
     pub(super) fn tell_silent_nodes(
         &self,
         request: &MetadataRequest,

@@ -46,8 +46,8 @@ impl ClusterView {
         node != self.node && !self.overview.running.contains(&node)
     }
 
-    /// Whether a node will never again serve clients by a catalog before `version`. This shard's own
-    /// catalog must have that version.
+    /// Whether a node will never again serve clients by a catalog before `version`. This shard's
+    /// own catalog must have that version.
     pub(crate) fn is_informed(&self, node: NodeId, version: u64) -> bool {
         match self.catalog_of(node) {
             NodeCatalog::Unknown => node == self.node,
