@@ -69,7 +69,7 @@ fn a_move_to_a_lost_node_costs_no_topic_and_is_no_success() {
     create_on(&all, "lost", 3);
     let load = start_load(&all, &format!("{PERSISTENT} --partitions 1 --rate 200"));
     wait_for_records(&load, 100);
-    nodes.all[2].kill();
+    nodes.all[2].stop_cleanly();
     says("topic move lost --to-nodes 1 --wait 1", "the leader of lost-0 hasn't reported");
     says("topic moves", "unknown, because its leader hasn't reported");
     ask(&all, "topic move verify --to-nodes 3 --wait 0").ok();
@@ -99,7 +99,7 @@ fn a_move_and_a_trim_wait_for_a_node_and_mistake_no_new_topic_for_theirs() {
         create_on(&all, topic, node);
         produce(&all, topic, "a\nb\n");
     }
-    nodes.all[2].kill();
+    nodes.all[2].stop_cleanly();
     let trim = |topic| format!("topic trim {topic} --before 1 --execute --timeout 600");
     let mut stale =
         ["topic move moved --to-nodes 3", &trim("trimmed")].map(|line| Tool::start(&all, line));

@@ -44,7 +44,7 @@ fn trap_29_a_member_that_is_lost_for_good_holds_up_nobody_once_its_node_is_remov
         let node = cluster.leader_of(lone);
         cluster.kill(node);
         cluster.elect();
-        let delete = Deletion::Final.tag(delete_topics(5, &["lone"]).with_timeout_ms(5000));
+        let delete = Deletion::Forced.tag(delete_topics(5, &["lone"]).with_timeout_ms(5000));
         assert_eq!(cluster.call(COORDINATOR, 5, &delete).responses[0].error_code, 0);
         assert_eq!(
             cluster.change(COORDINATOR, Change::Remove { node: NodeId(node as u32) }),
