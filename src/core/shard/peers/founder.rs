@@ -6,14 +6,13 @@
 //! the stranger's verdict. A stranger that knows the founder's number with another data directory
 //! says so with `Refuse`. Whatever the verdict, the connection is then closed.
 
-use std::collections::BTreeSet;
-
 use crate::metadata::Catalog;
 use crate::shard::boundary::config::ShardConfig;
-use crate::shard::peers::Peers;
 use crate::shard::peers::hello::{Hello, Refusal};
+use crate::shard::peers::link::Stranger;
 use crate::shard::peers::refusal::{REFUSED_MAX, incompatible};
 use crate::shard::peers::wire::Request;
+use crate::shard::peers::{Founder, Peers};
 use hutong_protocol::model::ids::{ConnectionId, NodeId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
@@ -21,22 +20,6 @@ use hutong_protocol::model::time::Time;
 /// Part of the reason with which the founder of a second cluster stops. The node around the core
 /// recognizes the reason by these words.
 pub const SECOND_CLUSTER: &str = "This node has founded a second cluster";
-
-/// The state of a node that has founded its cluster from an empty data directory.
-#[derive(Debug, Default)]
-pub(super) struct Founder {
-    /// The nodes that were removed from the cluster. They are no strangers.
-    removed: BTreeSet<NodeId>,
-    /// The processes of strangers that have given their verdicts.
-    heard: BTreeSet<Stranger>,
-}
-
-/// The process of a node that has this cluster's id, but has never been one of its nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Stranger {
-    node: NodeId,
-    incarnation: u64,
-}
 
 /// Whether this node has founded its cluster from an empty data directory, and the cluster was
 /// neither recovered nor restored since.

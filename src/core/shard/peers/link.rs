@@ -7,7 +7,6 @@ use bytes::Bytes;
 
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::founder::Stranger;
 use crate::shard::peers::trust::Trust;
 use hutong_protocol::duplex::{HEAD_BYTES, Incoming, Kind, Outstanding, Serial, head};
 use hutong_protocol::limits::PEER_REQUESTS_MAX;
@@ -106,6 +105,13 @@ pub struct Peer {
     pub directory: u128,
     /// The newest version of the protocol that both sides speak.
     pub version: u16,
+}
+
+/// The process of a node that has this cluster's id, but has never been one of its nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stranger {
+    pub node: NodeId,
+    pub incarnation: u64,
 }
 
 /// A connection.

@@ -39,10 +39,9 @@ use crate::metadata::Layout;
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::output::{Output, ResponseSlice};
 use crate::shard::peers::dials::Dials;
-use crate::shard::peers::founder::Founder;
 use crate::shard::peers::greetings::Missed;
 use crate::shard::peers::hello::Hello;
-use crate::shard::peers::link::{Asked, Link, Peer, RemoteShard};
+use crate::shard::peers::link::{Asked, Link, Peer, RemoteShard, Stranger};
 use crate::shard::peers::refusal::Refused;
 use crate::shard::peers::relay::RelayRoutes;
 use crate::shard::peers::trust::Trust;
@@ -130,6 +129,15 @@ struct NodeFacts {
     shards: u16,
     /// The node's rack. It is empty if the node has none.
     rack: String,
+}
+
+/// The state of a node that has founded its cluster from an empty data directory.
+#[derive(Debug, Default)]
+struct Founder {
+    /// The nodes that were removed from the cluster. They are no strangers.
+    removed: BTreeSet<NodeId>,
+    /// The processes of strangers that have given their verdicts.
+    heard: BTreeSet<Stranger>,
 }
 
 /// Bytes on all connections to other nodes.
