@@ -107,6 +107,13 @@ pub struct Peer {
     pub version: u16,
 }
 
+/// The process of a node that has this cluster's id, but has never been one of its nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stranger {
+    pub node: NodeId,
+    pub incarnation: u64,
+}
+
 /// A connection.
 #[derive(Debug)]
 pub struct Link {
@@ -114,6 +121,8 @@ pub struct Link {
     pub dialed: Option<RemoteShard>,
     /// The shard at the other end, once the handshake is done.
     pub peer: Option<Peer>,
+    /// The other side, if it is no node of the cluster and only gives its verdict (`founder`).
+    pub stranger: Option<Stranger>,
     /// Whether the other side has accepted this node. Any request after its hello shows that.
     pub has_accepted: bool,
     /// The epoch of the layout that the other side follows. It is reset to 0 when that layout is
@@ -154,6 +163,7 @@ impl Link {
         Link {
             dialed,
             peer: None,
+            stranger: None,
             has_accepted: false,
             epoch: 0,
             told_epoch: 0,

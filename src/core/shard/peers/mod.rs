@@ -24,6 +24,7 @@
 //! - `handshake`: checks who the other node is, and which protocol version both nodes speak
 //! - `trust`: the permission that each request needs
 //! - `refusal`: why two nodes refuse to work together
+//! - `founder`: lets a node find out that it has founded a second cluster
 //! - `speaking`: sends requests to other nodes
 //! - `hearing`: receives the requests and answers of other nodes
 //! - `relay`: routes requests around failed links, through other nodes
@@ -40,7 +41,7 @@ use crate::shard::boundary::output::{Output, ResponseSlice};
 use crate::shard::peers::dials::Dials;
 use crate::shard::peers::greetings::Missed;
 use crate::shard::peers::hello::Hello;
-use crate::shard::peers::link::{Asked, Link, Peer, RemoteShard};
+use crate::shard::peers::link::{Asked, Link, Peer, RemoteShard, Stranger};
 use crate::shard::peers::refusal::Refused;
 use crate::shard::peers::relay::RelayRoutes;
 use crate::shard::peers::trust::Trust;
@@ -51,6 +52,7 @@ use hutong_protocol::model::time::Time;
 
 pub mod backup_point;
 mod dials;
+pub mod founder;
 mod greetings;
 pub mod handshake;
 mod hearing;
@@ -108,6 +110,8 @@ pub struct Peers {
     dialed: u64,
     events: Vec<PeerEvent>,
     refused: Refused,
+    /// `None` unless this node has founded its cluster from an empty data directory.
+    founder: Option<Founder>,
     /// Connections with frames that weren't handled yet.
     heard: Vec<ConnectionId>,
     /// Connections that the other side or the network has closed.
@@ -125,6 +129,15 @@ struct NodeFacts {
     shards: u16,
     /// The node's rack. It is empty if the node has none.
     rack: String,
+}
+
+/// The state of a node that has founded its cluster from an empty data directory.
+#[derive(Debug, Default)]
+struct Founder {
+    /// The nodes that were removed from the cluster. They are no strangers.
+    removed: BTreeSet<NodeId>,
+    /// The processes of strangers that have given their verdicts.
+    heard: BTreeSet<Stranger>,
 }
 
 /// Bytes on all connections to other nodes.
@@ -174,6 +187,7 @@ impl Peers {
             dialed: 0,
             events: Vec::new(),
             refused: Refused::default(),
+            founder: None,
             heard: Vec::new(),
             gone: Vec::new(),
             dirty: BTreeSet::new(),
