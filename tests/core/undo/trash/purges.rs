@@ -178,7 +178,7 @@ fn the_removal_of_a_dead_node_names_the_purge_if_only_the_trash_holds_it_back() 
     cluster.change(0, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");
     assert_eq!(cluster.call(0, 7, &create_topic("single", 3, 1, &[])).topics[0].error_code, 0);
     cluster.run_ms(2000);
-    cluster.kill(2);
+    cluster.stop(2);
     cluster.run_ms(1500);
     let id = delete(cluster, "single");
     let remove = |cluster: &mut Cluster| cluster.change(0, Change::Remove { node: NodeId(2) });
