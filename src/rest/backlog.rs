@@ -2,7 +2,8 @@
 //!
 //! A batch is *in doubt* once it was sent without a clear answer. A deposed leader's error is no
 //! clear answer, since its successor may have the batch. Such a batch is sent again as it is, so
-//! that the leader recognizes it. If that never succeeds, its fate is unknown.
+//! that the leader recognizes it. If that never succeeds, its fate is unknown. It is never sent to
+//! another topic that has taken the name, since it could then be in both.
 
 use std::collections::VecDeque;
 
@@ -19,6 +20,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
     BATCH_HEADER_BYTES, CODEC_NONE, NewRecord, Producer, build_full_batch,
 };
+use hutong_protocol::model::ids::TopicId;
 
 /// Records of one request, which are written together or not at all.
 pub struct Part {
@@ -41,6 +43,8 @@ struct Sealed {
 pub struct Backlog {
     waiting: VecDeque<Part>,
     sealed: Option<Sealed>,
+    /// The topic to which the batches so far were sent.
+    topic: Option<TopicId>,
     /// Whether the task of a leader looks after this partition.
     pub has_task: bool,
     /// The id and the next sequence number, once the partition has been given an id.
@@ -75,6 +79,15 @@ impl Backlog {
     /// Whether the leader must be asked a harmless question before it is sent a new batch.
     pub fn needs_probe(&self) -> bool {
         self.is_leader_suspect && self.sealed.is_none()
+    }
+
+    /// Notes the topic to which the next batch goes. No batch may be under way. Another topic than
+    /// before gets a new producer id, since it knows nothing of the sequence numbers so far.
+    pub fn turn_to(&mut self, topic: TopicId) {
+        if self.topic.replace(topic).is_some_and(|before| before != topic) {
+            self.give_up_batch(&Refusal::new(503, "another topic has taken the name meanwhile"));
+            self.spend_id();
+        }
     }
 
     /// Gives up the records whose time is over.
@@ -141,9 +154,13 @@ impl Backlog {
                 | ErrorCode::INVALID_PRODUCER_EPOCH
         );
         let is_refused = is_final(&refusal) || code == ErrorCode::KAFKA_STORAGE_ERROR;
-        // The second code means that the schemas couldn't be checked.
-        let is_unwritten =
-            matches!(code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::NOT_ENOUGH_REPLICAS);
+        // The last code means that the schemas couldn't be checked.
+        let is_unwritten = matches!(
+            code,
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                | ErrorCode::UNKNOWN_TOPIC_ID
+                | ErrorCode::NOT_ENOUGH_REPLICAS
+        );
         let is_clear = is_refused || has_lost_producer || is_unwritten;
         self.is_leader_suspect = !is_clear;
         self.failure = Some(refusal.clone());
@@ -264,6 +281,7 @@ mod tests {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED,
             ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            ErrorCode::UNKNOWN_TOPIC_ID,
             ErrorCode::REQUEST_TIMED_OUT,
         ] {
             let (mut backlog, mut told) = backlog(1);
@@ -273,6 +291,25 @@ mod tests {
             backlog.expire(Instant::now() + Duration::from_secs(1));
             assert_eq!(fates(&mut told), [Err(UNKNOWN), Err(503)], "{code:?}");
             assert!(backlog.producer.is_none() && backlog.has_spent_id);
+        }
+    }
+
+    #[test]
+    fn only_records_that_are_certainly_unwritten_go_to_another_topic() {
+        for (code, is_in_doubt) in
+            [(ErrorCode::REQUEST_TIMED_OUT, true), (ErrorCode::UNKNOWN_TOPIC_ID, false)]
+        {
+            let (mut backlog, mut told) = backlog(1);
+            backlog.turn_to(TopicId([1; 16]));
+            answer(&mut backlog, code);
+            backlog.turn_to(TopicId([1; 16]));
+            assert!(backlog.producer.is_some());
+            backlog.turn_to(TopicId([2; 16]));
+            assert!(backlog.producer.is_none() && backlog.has_spent_id);
+            assert_eq!(backlog.deadline().is_none(), is_in_doubt);
+            if is_in_doubt {
+                assert_eq!(fates(&mut told), [Err(UNKNOWN)]);
+            }
         }
     }
 

@@ -12,6 +12,7 @@ use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep_until};
+use uuid::Uuid;
 
 use super::backlog::{Backlog, Part};
 use super::limits::REST_PRODUCE_BYTES_MAX;
@@ -22,8 +23,9 @@ use hutong_client::topic::offsets::LATEST;
 use hutong_node::http::Refusal;
 use hutong_protocol::kafka::record_batch::Producer;
 
-/// The last version of Produce that names topics.
-const PRODUCE_VERSION: i16 = 12;
+/// The first version of Produce that has topic ids. A name may pass to another topic while a batch
+/// is under way.
+const PRODUCE_VERSION: i16 = 13;
 /// On the disks of a majority. A topic's `hutong.acks.all` can make the usual -1 weaker.
 const ACKS_DURABLE: i16 = 5;
 /// How often the records that wait for the end of a quota's pause are checked for their deadlines.
@@ -141,6 +143,9 @@ impl Writer {
     /// error means that nothing was sent.
     async fn round(&self, leader: i32, partitions: &[i32]) -> Result<bool, Refusal> {
         let (brokers, topic) = (&self.topics.brokers, self.topic.borrow().clone());
+        for partition in partitions {
+            self.backlogs.borrow_mut().entry(*partition).or_default().turn_to(topic.id);
+        }
         self.give_ids(partitions).await?;
         let unproven = self.probe(leader, &topic, partitions).await?;
         let link = brokers.link(leader, Purpose::Produce).await?;
@@ -181,7 +186,7 @@ impl Writer {
         partitions: impl Iterator<Item = &'a i32>,
     ) -> ProduceRequest {
         let (mut backlogs, mut bytes) = (self.backlogs.borrow_mut(), 0);
-        let mut data = TopicProduceData::default().with_name(topic.name.clone());
+        let mut data = TopicProduceData::default().with_topic_id(Uuid::from_bytes(topic.id.0));
         for partition in partitions {
             let backlog = backlogs.entry(*partition).or_default();
             let Some(batch) = backlog.seal(topic.rules.batch_bytes_max) else { continue };
