@@ -10,6 +10,7 @@ use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::admin::{On, raise_to, set};
 use hutong_testkit::requests::{create_topic, delete_topics};
+use hutong_testkit::transactions::Layout;
 use hutong_testkit::{Cluster, Node, Outcome};
 
 use super::{
@@ -128,31 +129,58 @@ fn a_deletion_whose_answer_is_lost_with_the_leader_is_reported_as_done() {
     assert_eq!(listed(cluster, 1).topics.len(), 1);
 }
 
+/// Makes a node's disk lack so many bytes to be less than almost full. With a negative number, it
+/// has room.
+fn lack(cluster: &mut Cluster, node: usize, bytes: i64) {
+    let free = (100_u64 << 30).saturating_add_signed(1 - bytes);
+    cluster.disk(node).space = Some(DiskSpace { total: 1000 << 30, free });
+}
+
 #[test]
-fn a_disk_that_is_almost_full_has_the_oldest_topics_purged_one_by_one() {
+fn a_disk_that_stays_almost_full_has_the_oldest_topics_purged_one_by_one() {
     let cluster = &mut Cluster::start(1);
     for name in ["first", "second", "third"] {
         create(cluster, name, &[]);
+        put(cluster, (name, 0), &[&"x".repeat(10_000)]);
         delete(cluster, name);
     }
-    let with_free = |cluster: &mut Cluster, free| {
-        cluster.disk(0).space = Some(DiskSpace { total: 1000 << 30, free: free << 30 });
-    };
-    with_free(cluster, 101_u64);
-    cluster.run_coarsely_ms(30_000);
-    with_free(cluster, 100);
+    lack(cluster, 0, 0);
+    cluster.run_coarsely_ms(90_000);
+    lack(cluster, 0, 1);
     cluster.set(None, HOLD, "true").unwrap();
-    cluster.run_coarsely_ms(30_000);
+    cluster.run_coarsely_ms(90_000);
     cluster.set(None, HOLD, "false").unwrap();
     assert_eq!(in_trash(cluster).len(), 3);
     cluster.run_until(|cluster| in_trash(cluster).len() < 3);
     cluster.run_coarsely_ms(9000);
     assert_eq!(in_trash(cluster), ["second", "third"]);
     cluster.run_coarsely_ms(2000);
-    with_free(cluster, 300);
+    lack(cluster, 0, -1);
     cluster.run_coarsely_ms(30_000);
     assert_eq!(in_trash(cluster), ["third"]);
     cluster.assert_said(0, "topic first was purged early, because the disk of node 0 is almost");
+}
+
+#[test]
+fn the_trash_only_gives_way_if_the_pressure_lasts_and_all_of_it_would_help() {
+    // With several shards, no shard's own part of the trash is enough.
+    for (layout, node) in [(Layout::Shards, 0), (Layout::Replicated, 2)] {
+        let cluster = &mut layout.start();
+        (0..3).for_each(|partition| put(cluster, ("t", partition), &[&"x".repeat(100_000)]));
+        delete(cluster, "t");
+        for _ in 0..2 {
+            lack(cluster, node, 250_000);
+            cluster.run_coarsely_ms(50_000);
+            lack(cluster, node, 0);
+            cluster.run_coarsely_ms(15_000);
+        }
+        lack(cluster, node, 350_000);
+        cluster.run_coarsely_ms(100_000);
+        assert_eq!(in_trash(cluster), ["t"]);
+        lack(cluster, node, 250_000);
+        cluster.run_coarsely_ms(25_000);
+        assert_eq!(in_trash(cluster), NONE);
+    }
 }
 
 #[test]
