@@ -23,6 +23,8 @@ pub struct Clients {
     pub all: Vec<Client>,
     /// For each node that hasn't listed all its clients: which are left out, and why.
     left_out: Vec<String>,
+    /// Whether one of those nodes is running, so that it may serve clients.
+    pub(crate) lacks_running_node: bool,
 }
 
 /// Why a cluster lists no clients.
@@ -52,6 +54,18 @@ impl Clients {
 /// # Errors
 /// [`Unlisted`], or the first broker has failed.
 pub fn clients(cluster: &mut Cluster, topic: Option<&str>, user: Option<&str>) -> Result<Clients> {
+    let topic = topic.map(str::to_owned);
+    let user = user.map(str::to_owned);
+    add_up(cluster, &WantedClients { topic, user, from: 0 }, Sum::default())
+}
+
+/// Like [`clients`], but only with what their open connections have done.
+pub(crate) fn connected_clients(cluster: &mut Cluster, topic: Option<&str>) -> Result<Clients> {
+    let wanted = WantedClients { topic: topic.map(str::to_owned), ..WantedClients::default() };
+    add_up(cluster, &wanted, Sum { skips_departed: true, ..Sum::default() })
+}
+
+fn add_up(cluster: &mut Cluster, wanted: &WantedClients, mut sum: Sum) -> Result<Clients> {
     let mut brokers = describe(cluster)?.brokers;
     brokers.sort_by_key(|broker| *broker.broker_id);
     // The metadata gives the brokers' addresses. It is only requested if that is needed, because a
@@ -60,8 +74,7 @@ pub fn clients(cluster: &mut Cluster, topic: Option<&str>, user: Option<&str>) -
     {
         cluster.metadata(Some(&[]))?;
     }
-    let (topic, user) = (topic.map(str::to_owned), user.map(str::to_owned));
-    let (wanted, mut sum) = (WantedClients { topic, user, from: 0 }, Sum::default());
+    let mut lacks_running_node = false;
     let (mut left_out, mut has_older) = (Vec::new(), false);
     for shards in brokers.chunk_by(|it, next| node_of(*it.broker_id) == node_of(*next.broker_id)) {
         let node = node_of(*shards[0].broker_id);
@@ -71,8 +84,9 @@ pub fn clients(cluster: &mut Cluster, topic: Option<&str>, user: Option<&str>) -
         }
         // After a failure the node's other shards aren't asked, since each may take the timeout.
         let failure = shards.iter().enumerate().find_map(|(shard, broker)| {
-            sum.add_broker(cluster, *broker.broker_id, &wanted).err().map(|why| (shard, why))
+            sum.add_broker(cluster, *broker.broker_id, wanted).err().map(|why| (shard, why))
         });
+        lacks_running_node |= failure.is_some();
         left_out.extend(failure.map(|(shard, why)| match (shard, shards.len() - 1) {
             _ if why.is::<Unlisted>() => {
                 has_older = true;
@@ -90,7 +104,8 @@ pub fn clients(cluster: &mut Cluster, topic: Option<&str>, user: Option<&str>) -
     left_out.extend(sum.nodes.difference(&named).map(|node| {
         format!("of node {node}, which is down or lacks the listener that is used here")
     }));
-    Ok(Clients { all: sum.clients.into_values().map(with_each_topic_once).collect(), left_out })
+    let all = sum.clients.into_values().map(with_each_topic_once).collect();
+    Ok(Clients { all, left_out, lacks_running_node })
 }
 
 /// Asks for all brokers, also for those that are down. It checks the user's right, since each
@@ -114,6 +129,8 @@ struct Sum {
     clients: BTreeMap<Identity, Client>,
     /// The nodes that the cluster has, according to these answers.
     nodes: BTreeSet<i32>,
+    /// Whether the clients that have disconnected are left out.
+    skips_departed: bool,
 }
 
 impl Sum {
@@ -132,6 +149,9 @@ impl Sum {
     }
 
     fn add(&mut self, mut client: Client) {
+        if self.skips_departed && client.connections == 0 {
+            return;
+        }
         let Some(known) = self.clients.get_mut(&client.identity) else {
             self.clients.insert(client.identity.clone(), client);
             return;

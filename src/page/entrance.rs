@@ -93,7 +93,7 @@ impl Entrance {
 
     /// Connects to the cluster and logs in.
     pub fn connect(&self, login: Login) -> Result<Cluster> {
-        let login = self.secured(login)?;
+        let login = self.secured(login)?.of_web_ui();
         let connected = Cluster::connect_as(&[self.shard(0)], WEB_UI_BROKER_TIMEOUT, &login);
         let mut cluster = connected.map_err(|error| match error.downcast_ref() {
             Some(ClientError::Refused { why, .. }) if login.mechanism().is_some() => {

@@ -1,6 +1,7 @@
 // Uses the page in a real browser, against a real node.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { after, afterEach, before, test } from "node:test";
@@ -326,6 +327,26 @@ test("a deleted topic comes back by its button, also if its name is taken", asyn
     "new\nnewer\n",
   ]);
   node.run("topic delete gone taken taken.replaced --purge");
+});
+
+test("a topic that a consumer reads is only replaced if the visitor insists", async () => {
+  node.run("produce busy", "old\n");
+  node.run("topic delete busy");
+  node.run("produce busy", "new\n");
+  const consumer = node.start("consume busy --group tills");
+  while (!String(node.run("group list")).match(/^tills +Stable/m)) await page.waitForTimeout(100);
+  await open("topics");
+  await click("button", "Undelete busy");
+  await submit({});
+  await click("button", "Undelete, and replace the new topic");
+  await see("The new topic busy is being read by the consumer group tills", "dialog");
+  await click("button", "Replace it although consumers may skip records");
+  await page.waitForURL(/topic=busy$/);
+  assert.equal(String(node.run("consume busy --until-end")), "old\n");
+  consumer.kill();
+  await once(consumer, "exit");
+  node.run("group delete tills");
+  node.run("topic delete busy busy.replaced --purge");
 });
 
 test("a topic with 10,000 partitions can be paged, sorted, filtered and read", async () => {

@@ -8,7 +8,7 @@ use crate::cli::complain;
 use crate::cli::output::{plural, print};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
-use hutong_client::topic::trash::{Outcome, Wanted, emptied, records_of, undelete};
+use hutong_client::topic::trash::{Outcome, Replace, Wanted, emptied, records_of, undelete};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -16,7 +16,9 @@ use hutong_protocol::model::text::printable;
     about = "Bring deleted topics back from the trash",
     long_about = "Bring deleted topics back from the trash, with their records, offsets, settings, \
                   committed offsets and queues. A running producer may have created a new topic \
-                  of that name: --replace renames that one to NAME.replaced in the same step.\n\n\
+                  of that name: --replace renames that one to NAME.replaced in the same step. That \
+                  is refused while consumers read the new topic, since they could skip records of \
+                  the old one.\n\n\
                   Examples:\n\n  \
                   hutong topic undelete orders\n  \
                   hutong topic undelete orders --replace\n  \
@@ -29,6 +31,9 @@ pub struct UndeleteArgs {
     /// Take the name from a topic that has it now. That topic keeps its records, as NAME.replaced
     #[arg(long)]
     replace: bool,
+    /// Replace a topic although it has readers, or although that can't be checked
+    #[arg(long, requires = "replace")]
+    force: bool,
     /// Bring one topic back under another name
     #[arg(long = "as", value_name = "NAME", conflicts_with = "all")]
     new_name: Option<String>,
@@ -49,7 +54,12 @@ pub fn run(cluster: &mut Cluster, args: &UndeleteArgs) -> Result<()> {
     });
     let wanted = Vec::from_iter(wanted);
     let (mut said, mut back, mut taken) = (String::new(), Vec::new(), Vec::new());
-    let outcomes = undelete(cluster, &wanted, args.replace)?;
+    let replace = match (args.replace, args.force) {
+        (false, _) => Replace::Never,
+        (true, false) => Replace::IfUnread,
+        (true, true) => Replace::Always,
+    };
+    let outcomes = undelete(cluster, &wanted, replace)?;
     for ((topic, Wanted { name, .. }), outcome) in topics.iter().zip(wanted).zip(outcomes) {
         let old = printable(&topic.name);
         match outcome {
@@ -61,6 +71,10 @@ pub fn run(cluster: &mut Cluster, args: &UndeleteArgs) -> Result<()> {
                 back.push(name);
             }
             Ok(Outcome::NameTaken) => taken.push(name),
+            Ok(Outcome::NameInUse(readers)) => failures.push(format!(
+                "the new topic {name} {readers}: stop its consumers, since they could skip records \
+                 of the old one, or add --force"
+            )),
             Err(why) => failures.push(format!("can't bring topic {old} back: {why}")),
         }
     }

@@ -338,7 +338,7 @@ impl Connection {
     ) -> Result<Bytes, ClientError> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let mut frame = Vec::new();
-        put_frame_head::<R>(&mut frame, version, self.correlation_id, "hutong")
+        put_frame_head::<R>(&mut frame, version, self.correlation_id, self.login.client_id())
             .and_then(|()| put(&mut frame))
             .and_then(|()| put_length(&mut frame))
             .map_err(|cause| {

@@ -34,6 +34,9 @@ use hutong_tls::dialer::Dialer;
 use hutong_tls::secret_file::stray_space;
 use token::{Source, Tokens};
 
+/// The client id of the web UI. It tells a visitor who looks at records from a consumer.
+pub(crate) const WEB_UI_CLIENT_ID: &str = "hutong-web-ui";
+
 /// The TLS settings and the credentials of a tool. The default is plain text without a login.
 /// Clones share the salted password and the token.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +47,8 @@ pub struct Login {
     credentials: Option<Credentials>,
     /// Brokers whose host names aren't resolved by DNS, each with the IP address to use instead.
     resolved: Vec<(Endpoint, IpAddr)>,
+    /// Whether the connections are those of the web UI, which has a client id of its own.
+    is_web_ui: bool,
 }
 
 impl Login {
@@ -58,6 +63,16 @@ impl Login {
     /// Returns this login with other TLS settings.
     pub fn with_tls(self, tls: ClientTls) -> Login {
         Login { tls: Some(tls), ..self }
+    }
+
+    /// Returns this login for the connections of the web UI.
+    pub fn of_web_ui(self) -> Login {
+        Login { is_web_ui: true, ..self }
+    }
+
+    /// The client id in the requests.
+    pub(crate) fn client_id(&self) -> &'static str {
+        if self.is_web_ui { WEB_UI_CLIENT_ID } else { "hutong" }
     }
 
     /// Makes connections to `broker` go to the IP `address`, without DNS. Their TLS handshakes

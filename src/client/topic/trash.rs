@@ -12,6 +12,7 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::offsets::{Ends, offsets};
+use super::readers::{Readers, readers};
 use crate::cluster::{Cluster, metadata_request};
 use crate::connection::{check, code_of};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -45,6 +46,18 @@ pub struct Wanted<'a> {
     pub name: &'a str,
 }
 
+/// What happens if another topic has the wanted name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replace {
+    /// The other topic keeps the name.
+    Never,
+    /// The other topic gets another name, unless it has readers. These would take their positions
+    /// along into the topic that comes back, and could skip its records.
+    IfUnread,
+    /// The other topic gets another name.
+    Always,
+}
+
 /// What has become of a topic that shall come back.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -52,6 +65,8 @@ pub enum Outcome {
     Back { replaced: Option<String> },
     /// It stays in the trash, because another topic has the name.
     NameTaken,
+    /// It stays in the trash, because the topic that has the name may have readers.
+    NameInUse(Readers),
 }
 
 /// A topic that shall come back, and what the tries have made of it so far.
@@ -126,13 +141,13 @@ pub fn brokers(cluster: &mut Cluster) -> Result<Vec<i32>> {
     Ok(cluster.metadata(Some(&[]))?.brokers.iter().map(|broker| *broker.node_id).collect())
 }
 
-/// Takes topics out of the trash, and returns the outcome for each. With `replace`, a topic that
-/// has a wanted name gets another name in the same step. After a lost response, the cluster is
-/// asked what has happened.
+/// Takes topics out of the trash, and returns the outcome for each. As far as `replace` allows, a
+/// topic that has a wanted name gets another name in the same step. After a lost response, the
+/// cluster is asked what has happened.
 pub fn undelete(
     cluster: &mut Cluster,
     all: &[Wanted<'_>],
-    replace: bool,
+    replace: Replace,
 ) -> Result<Vec<Result<Outcome>>> {
     let mut tasks =
         Vec::from_iter(all.iter().map(|&wanted| Task { wanted, sent: Vec::new(), outcome: None }));
@@ -163,12 +178,17 @@ pub fn undelete(
 }
 
 /// Sends one request for the open tasks, and notes their outcomes.
-fn try_to_undelete(cluster: &mut Cluster, tasks: &mut [Task<'_>], replace: bool) -> Result<()> {
+fn try_to_undelete(cluster: &mut Cluster, tasks: &mut [Task<'_>], replace: Replace) -> Result<()> {
     let mut open = Vec::from_iter(tasks.iter_mut().filter(|task| task.is_open()));
     let names = open.iter().flat_map(|task| {
         task.replaced().map(|old| old.new_name.as_str()).chain([task.wanted.name])
     });
     let owners = owners(cluster, names.map(str::to_owned).collect())?;
+    let taken = open.iter().map(|task| task.wanted).filter(|Wanted { id, name }| {
+        let is_other = |owner: &TopicId| owner != id && *owner != id.renamed(name);
+        replace == Replace::IfUnread && owners.get(*name).is_some_and(is_other)
+    });
+    let in_use = readers(cluster, &Vec::from_iter(taken.map(|wanted| wanted.name)));
     let mut request = CreateTopicsRequest::default().with_timeout_ms(cluster.timeout_ms());
     for task in &mut open {
         let Wanted { id, name } = task.wanted;
@@ -183,8 +203,12 @@ fn try_to_undelete(cluster: &mut Cluster, tasks: &mut [Task<'_>], replace: bool)
                 task.outcome = Some(Ok(Outcome::Back { replaced }));
                 continue;
             }
-            Some(_) if !replace => {
+            Some(_) if replace == Replace::Never => {
                 task.outcome = Some(Ok(Outcome::NameTaken));
+                continue;
+            }
+            Some(_) if in_use.contains_key(name) => {
+                task.outcome = in_use.get(name).cloned().map(Outcome::NameInUse).map(Ok);
                 continue;
             }
             Some(&id) => Some(Replaced { id, new_name: free_name(cluster, name)? }),
@@ -287,7 +311,7 @@ pub fn purge(cluster: &mut Cluster, ids: &[TopicId]) -> Result<Vec<Result<()>>> 
     Ok(outcomes)
 }
 
-/// A node whose disk is so full that it purges the trash early. `None` if the user may not ask.
+/// A node whose disk is so full that it may purge the trash early. `None` if the user may not ask.
 pub fn crowded_node(cluster: &mut Cluster) -> Option<i32> {
     // The right is looked up first, since a denial would be a warning in the node's log.
     let request =

@@ -44,7 +44,7 @@ pub fn find(path: &str) -> Result<(Handler, &'static [&'static str])> {
         "alter-topic" => (alter_topic, &["partitions", "settings"]),
         "resend-letters" => (super::jobs::resend, &["letters"]),
         "delete-topic" => (delete_topic, &[]),
-        "undelete-topic" => (trash::undelete, &[]),
+        "undelete-topic" => (trash::undelete, &["insisted"]),
         "send-record" => (send_record, &["partition", "keySchema", "valueSchema"]),
         "reset-offsets" => (reset_offsets, &["offsets"]),
         "abort-transaction" => (abort_transaction, &["began"]),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{Form, Problem, Result, Visitor, cut};
 use crate::page::limits::WEB_UI_ROWS_MAX;
 use hutong_client::topic::trash::{
-    self, Outcome, Wanted, measure, parse_id, records_of, shown_id, trash,
+    self, Outcome, Replace, Wanted, measure, parse_id, records_of, shown_id, trash,
 };
 
 /// The deleted topics that fit the filter, the newest deletion first. A sum is null if the leader
@@ -34,13 +34,22 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 }
 
 /// Brings the topic with the form's `id` back, under the name in `topic`. It only replaces another
-/// topic once the visitor has been told of that one.
+/// topic once the visitor has been told of that one, and then of its readers.
 pub fn undelete(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (cluster, name) = (&mut visitor.cluster, form.text("topic"));
     let wanted = Wanted { id: parse_id(form.text("id")).map_err(Problem::Bad)?, name };
-    let mut outcomes = trash::undelete(cluster, &[wanted], !form.text("accepted").is_empty())?;
+    let replace = match [form.text("accepted"), form.text("insisted")] {
+        ["", _] => Replace::Never,
+        [_, ""] => Replace::IfUnread,
+        _ => Replace::Always,
+    };
+    let mut outcomes = trash::undelete(cluster, &[wanted], replace)?;
     match outcomes.pop().context("the answer names no topic")?? {
         Outcome::Back { replaced } => Ok(json!({ "replaced": replaced })),
+        Outcome::NameInUse(readers) => Err(Problem::Unconfirmed(format!(
+            "the new topic {name} {readers}: stop its consumers, since they could skip records of \
+             the old one, and begin again"
+        ))),
         Outcome::NameTaken => {
             let records = records_of(cluster, name).map(|count| format!(", with {count} records"));
             Err(Problem::Unconfirmed(format!(

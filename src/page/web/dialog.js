@@ -37,6 +37,7 @@ export const lines = (name, placeholder, text = "") =>
  * - `preview`: returns the elements `shown` before the change, and the `fields` that confirm them
  * - `pin`: returns more fields. They stay the same for each try, until the form is edited
  * - `accept`: the button's text after the node has told of an effect that needs a confirmation
+ * - `insist`: the button's text if the node then tells of a further danger
  * - `done`: gets the answer. If it returns a text, the dialog stays open and shows that
  * - `again`: the text of a button that then makes the same change once more
  */
@@ -77,7 +78,7 @@ function doubt({ status }, isPinned) {
  */
 function openForm(title, options) {
   const { name, given, fields, warning, confirm, typed, prepare, preview, pin } = options;
-  const { accept, done, again } = options;
+  const { accept, insist, done, again } = options;
   const [alert, shown, status] = [alertBox(), h("div"), h("p", { role: "status" })];
   const relogin = h("div");
   const style = warning ? "danger" : "primary";
@@ -142,11 +143,16 @@ function openForm(title, options) {
     offer(again, status, () => carryOut(filled));
   }
 
+  function offerToGoOn(filled) {
+    const [label, key] = filled.accepted && insist ? [insist, "insisted"] : [accept, "accepted"];
+    offer(label, alert, () => carryOut({ ...filled, [key]: "true" }));
+  }
+
   function refuse(error, own, filled) {
     if (error.status === 401) throw error;
     say(alert, sentence(error.message) + doubt(error, pin || preview));
     if (own !== attempt) return;
-    if (error.status === 409) offer(accept, alert, () => carryOut({ ...filled, accepted: "true" }));
+    if (error.status === 409) offerToGoOn(filled);
     // A preview that is refused is out of date.
     else if (error.status < 500 && preview) startOver();
   }

@@ -208,10 +208,42 @@ fn a_worker_and_a_consumer_go_on_when_their_topic_is_back() {
     run(at, "topic delete t");
     produce(at, "t", "new\n");
     has_all("1\n2\nnew\n");
-    run(at, "topic undelete t --replace");
+    run(at, "topic undelete t --replace --force");
     produce(at, "t", "3\n");
     has_all("1\n2\nnew\n3\n");
     worker.wait_for_words("the deleted topic is back");
+}
+
+#[test]
+fn a_topic_with_readers_is_only_replaced_by_force() {
+    let broker = Broker::start(2, &["--group-initial-rebalance-delay-ms", "0"]);
+    let at = &broker.address();
+    for topic in ["grouped", "alone", "unread"] {
+        produce(at, topic, "1\n2\n3\n4\n");
+        run(at, &format!("consume {topic} --group billing --count 1"));
+        run(at, &format!("topic delete {topic}"));
+        produce(at, topic, "new\nnew\nnew\n");
+    }
+    assert_eq!(consume(at, "unread").lines().count(), 3);
+    let member = Tool::start(at, "consume grouped --group billing");
+    let mut alone = Tool::start(at, "consume alone");
+    [&member, &alone].iter().for_each(|reader| reader.wait_for_lines(3));
+
+    let refused = ask(at, "topic undelete --all --replace");
+    refused.expect(1, "grouped is being read by the consumer group billing and by the client");
+    refused.expect(1, "alone is being read by the client hutong at 127.0.0.1: stop its consumers");
+    assert!(refused.out.starts_with("topic unread is back"), "{}", refused.out);
+    assert_eq!(deleted(at, "name"), ["grouped", "alone"]);
+
+    alone.interrupt();
+    wait_until("the node has seen the reader go", PATIENCE, || {
+        ask(at, "topic undelete alone --replace").out.contains("topic alone is back")
+    });
+    run(at, "topic undelete grouped --replace --force");
+    wait_until("the member goes on at the restored offset", PATIENCE, || {
+        let printed = member.printed();
+        ["2", "3", "4"].iter().all(|value| printed.lines().any(|line| line == *value))
+    });
 }
 
 #[test]
@@ -229,6 +261,18 @@ fn the_page_lists_the_trash_and_replaces_a_topic_only_when_told() {
     assert_eq!(browser.get("trash?filter=u")["rows"], Value::Array(Vec::new()));
     let form = format!("topic=t&id={}", rows[0]["id"].as_str().unwrap());
     assert_eq!(browser.change("undelete-topic", &form), 409);
+    // The web UI's own reads don't count.
+    browser.get("records?topic=t&limit=9&ranges=[[0,0,1]]");
     assert_eq!(browser.change("undelete-topic", &format!("{form}&accepted=true")), 200);
     assert_eq!([consume(at, "t"), consume(at, "t.replaced")], ["old\n", "new\n"]);
+
+    run(at, "topic delete t");
+    produce(at, "t", "newer\n");
+    let reader = Tool::start(at, "consume t");
+    reader.wait_for_lines(1);
+    let accepted = format!("{form}&accepted=true");
+    let (status, body) = browser.insist("POST", "change/undelete-topic", &accepted);
+    assert!(status == 409 && body.contains("is being read by the client hutong at"), "{body}");
+    assert_eq!(browser.change("undelete-topic", &format!("{accepted}&insisted=true")), 200);
+    assert_eq!(consume(at, "t"), "old\n");
 }

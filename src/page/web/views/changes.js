@@ -92,6 +92,7 @@ export const undeleteTopic = ({ id, name }) =>
       given: { id },
       fields: [field("Name", input("topic", { value: name, required: true, maxlength: 249 }))],
       accept: "Undelete, and replace the new topic",
+      insist: "Replace it although consumers may skip records",
       done: (_, { topic }) => go("topic", { topic }),
     }),
     "Undelete",
