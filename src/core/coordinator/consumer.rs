@@ -1,5 +1,7 @@
 //! The requests of members of the new consumer protocol, and their removal when they are silent.
 
+use std::rc::Rc;
+
 use super::classic::{Answer, Caller, Context};
 use super::live::Coordinator;
 use super::modern::member::JOIN_EPOCH;
@@ -142,6 +144,28 @@ impl Coordinator {
             } else {
                 self.append(&id, records, Then::Nothing);
             }
+        }
+    }
+
+    /// Removes members of a group of either protocol, as if their sessions had timed out. They lose
+    /// their partitions, and can't commit until they have joined again.
+    pub(crate) fn fence(
+        &mut self,
+        context: Context<'_>,
+        env: &Env<'_>,
+        id: &str,
+        members: &[Rc<str>],
+    ) {
+        let Some(LiveGroup::Modern(group)) = self.groups.get_mut(id) else {
+            for member in members {
+                // The only error is that the member is gone already.
+                let _ = self.classic().leave(context, id, member, None);
+            }
+            return;
+        };
+        let records = group.fence(members, env);
+        if !records.is_empty() && !self.downgrade(context, env, id, None) {
+            self.append(id, records, Then::Nothing);
         }
     }
 

@@ -4,7 +4,7 @@
 //! journal. When a batch is applied, the requests that waited for it are answered. The coordinator
 //! is made from the store when this shard becomes the leader, and dropped when it no longer leads.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use super::classic::{Answer, Caller, Classic, ClassicGroup, Context, Fault};
@@ -15,7 +15,7 @@ use super::registry::{LiveGroup, Registry};
 use super::store::{Members, Store};
 use crate::replicated::Batch;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
-use hutong_protocol::model::ids::FirstKey;
+use hutong_protocol::model::ids::{FirstKey, PartitionKey};
 use hutong_protocol::model::time::Time;
 
 /// The state that only the leader has.
@@ -36,6 +36,9 @@ pub struct Coordinator {
     /// Before this time, the leader doesn't look for idle groups to delete, since its last search
     /// found too few.
     pub(crate) evicts_from: Time,
+    /// The partitions of this Raft group for which some coordinator has told a consumer offset 0,
+    /// because it couldn't learn their log starts. This leader takes that offset for the log start.
+    pub(crate) guessed_starts: BTreeSet<PartitionKey>,
 }
 
 impl Coordinator {
@@ -72,6 +75,26 @@ impl Coordinator {
         (matches!(group, LiveGroup::Classic(_)) || !group.is_empty()).then_some(group)
     }
 
+    /// Whether a group has members, or had some so recently that the store may not show it.
+    pub(crate) fn is_in_use(&self, id: &str) -> bool {
+        self.groups.get(id).is_some() || self.groups.left.contains(id)
+    }
+
+    /// Whether there are any [`Coordinator::emptied_groups`].
+    pub(crate) fn has_emptied_groups(&self) -> bool {
+        !self.groups.left.is_empty()
+    }
+
+    /// The groups of the new protocol whose last members have left. The caller removes them.
+    pub(crate) fn emptied_groups(&mut self) -> &mut BTreeSet<Rc<str>> {
+        &mut self.groups.left
+    }
+
+    /// The live groups of both protocols, sorted by id.
+    pub(crate) fn live_groups(&self) -> impl Iterator<Item = (&str, &LiveGroup)> {
+        self.groups.iter()
+    }
+
     /// The live groups of the classic protocol, sorted by id.
     pub(crate) fn classic_groups(&self) -> impl Iterator<Item = (&str, &ClassicGroup)> {
         self.groups.iter().filter_map(|(id, group)| match group {
@@ -105,6 +128,12 @@ impl Coordinator {
         self.check_count(context, &group)?;
         self.propose(Record::OffsetsCommitted { group, offsets }, caller);
         Ok(())
+    }
+
+    /// Commits an offset that a group already has, with a new time.
+    pub(crate) fn repeat_commit(&mut self, group: &str, offset: (FirstKey, CommittedOffset)) {
+        let record = Record::OffsetsCommitted { group: group.to_owned(), offsets: vec![offset] };
+        self.outbox.propose(record, Then::Nothing);
     }
 
     /// Refuses a new group if there are too many already.

@@ -73,6 +73,9 @@ pub(crate) struct Registry {
     /// Groups without members, each with the batch of its last record. They can be forgotten once
     /// that batch is applied.
     emptied: BTreeSet<(u64, Rc<str>)>,
+    /// The groups of the new protocol that were forgotten after their last members had left. The
+    /// shard takes them out once the store shows that they were in use until then.
+    pub(super) left: BTreeSet<Rc<str>>,
     /// The number of the last batch that was applied.
     applied_batch: u64,
     /// How much memory all groups took when they were last counted.
@@ -212,6 +215,9 @@ impl Registry {
         let Some((id, entry)) = self.groups.remove_entry(id) else { return };
         self.held_bytes -= entry.counted_bytes;
         self.ids.remove(&id);
+        if matches!(entry.group, LiveGroup::Modern(_)) {
+            self.left.insert(Rc::clone(&id));
+        }
         if let Some(timer) = entry.timer {
             self.timers.remove(&(timer, id));
         }

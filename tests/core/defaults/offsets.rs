@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use kafka_protocol::messages::{OffsetCommitResponse, OffsetFetchRequest};
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest};
 
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_core::shard::report::lag::OffsetsFrom;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
@@ -14,6 +15,7 @@ use hutong_testkit::requests::{
     self, committed, create_partitions, create_topic, delete_before, delete_groups, delete_offsets,
     join, produce, subscribe, sync,
 };
+use hutong_testkit::transactions::{Isolation, fetch_request, values_in};
 use hutong_testkit::{Cluster, Node, decode, frame};
 
 const RETENTION: &str = "offsets.retention.minutes";
@@ -139,30 +141,68 @@ fn the_retention_time_of_a_commit_counts() {
     }
 }
 
+/// Commits an offset for each of these new groups. Returns the error codes.
+fn commit_once_each(cluster: &mut Cluster, groups: impl Iterator<Item = String>) -> Vec<i16> {
+    let connection = cluster.new_connection(0);
+    let mut codes = Vec::new();
+    for some in Vec::from_iter(groups).chunks(1000) {
+        let frames = some.iter().flat_map(|group| frame(8, &requests::commit(group, &["t"], 1)));
+        cluster.write(connection, &Vec::from_iter(frames));
+        cluster.run_ms(50);
+        codes.extend(some.iter().map(|_| {
+            let answer: OffsetCommitResponse = decode(8, cluster.take_answer(connection).unwrap());
+            answer.topics[0].partitions[0].error_code
+        }));
+    }
+    codes
+}
+
 #[test]
-fn the_longest_idle_groups_make_room_for_new_ones() {
+fn new_groups_are_refused_until_old_ones_have_been_idle_for_a_week() {
     let mut node = node();
     let cluster = &mut node.cluster;
-    for group in ["idle", "with-a-member", "used-again"] {
+    for group in ["paused", "with-a-member", "used-again"] {
         commit(cluster, group, 0, 7);
     }
     cluster.configure(None, "group.consumer.session.timeout.ms", "2000000000");
     cluster.call(0, 1, &subscribe("with-a-member", "one", &["t"]));
-    let connection = cluster.new_connection(0);
-    for thousand in 0..=CONSUMER_GROUPS_MAX / 1000 {
-        let request = |number| requests::commit(&format!("{thousand}-{number}"), &["t"], 1);
-        let frames = Vec::from_iter((0..1000).flat_map(|it| frame(8, &request(it))));
-        cluster.write(connection, &frames);
-        cluster.run_ms(50);
-        for _ in 0..1000 {
-            let answer: OffsetCommitResponse = decode(8, cluster.take_answer(connection).unwrap());
-            assert_eq!(answer.topics[0].partitions[0].error_code, 0);
-        }
-        commit(cluster, "used-again", 0, 7);
-    }
-    let groups = ["idle", "0-0", "with-a-member", "used-again", "50-0"];
-    assert_eq!(groups.map(|group| starts(cluster, group)[0]), [-1, -1, 7, 7, 1]);
-    assert_eq!(cluster.said(0, "the longest idle consumer groups are deleted"), 2);
+    let one_off = (0..CONSUMER_GROUPS_MAX).map(|number| format!("one-off-{number}"));
+    assert!(commit_once_each(cluster, one_off).iter().all(|code| *code == 0));
+    let newcomer = |cluster: &mut Cluster| {
+        ErrorCode(commit_once_each(cluster, ["newcomer".to_owned()].into_iter())[0])
+    };
+    let groups = ["paused", "one-off-0", "with-a-member", "used-again", "one-off-50000"];
+    cluster.pass_days(6);
+    assert_eq!(newcomer(cluster), ErrorCode::POLICY_VIOLATION);
+    cluster.assert_said(0, "that were used within a week, and refuses new ones at 100000");
+    commit(cluster, "used-again", 0, 8);
+    assert_eq!(groups.map(|group| starts(cluster, group)[0]), [7, 1, 7, 8, 1]);
+
+    cluster.pass_days(2);
+    assert_eq!(groups.map(|group| starts(cluster, group)[0]), [-1, -1, 7, 8, 1]);
+    assert_eq!(newcomer(cluster), ErrorCode::NONE);
+    cluster.assert_said(0, " paused. Each was idle for");
+}
+
+/// Some clients commit nothing while their topic is quiet.
+#[test]
+fn a_group_whose_last_member_has_just_left_is_not_idle() {
+    let mut node = Node::plain_with(|config| config.memory.consumer_groups = 4000).with_topic("t");
+    let cluster = &mut node.cluster;
+    commit(cluster, "g", 0, 7);
+    cluster.configure(None, "group.consumer.session.timeout.ms", "2000000000");
+    cluster.call(0, 1, &subscribe("g", "one", &["t"]));
+    cluster.pass_days(10);
+    let leave = subscribe("g", "one", &["t"]).with_member_epoch(-1);
+    assert_eq!(cluster.call(0, 1, &leave).error_code, 0);
+    cluster.run_ms(100);
+    cluster.restart_all();
+    commit(cluster, "other", 0, 7);
+    cluster.pass_days(6);
+    assert_eq!(starts(cluster, "g"), [7]);
+    commit(cluster, "other", 0, 7);
+    cluster.pass_days(2);
+    assert_eq!(starts(cluster, "g"), [-1]);
 }
 
 #[test]
@@ -215,8 +255,9 @@ fn a_group_without_members_begins_only_later_partitions_at_their_first_records()
     assert_eq!(starts(&mut node.cluster, "g"), [7, -1, 5, 2]);
 }
 
-/// Joins a classic group as its only member, and takes these partitions of `t`.
-fn take(node: &mut Node, partitions: &[i32]) {
+/// Joins a classic group as its only member, and takes these partitions of `t`. Returns the
+/// member's request to commit offset 7 in partition 0.
+fn take(node: &mut Node, partitions: &[i32]) -> OffsetCommitRequest {
     let call = node.cluster.send(0, 2, &join("classic").with_rebalance_timeout_ms(20_000));
     let joined = node.answer(&call, 5000);
     let mut bytes = b"\0\0\0\0\0\x01\0\x01t".to_vec();
@@ -227,16 +268,24 @@ fn take(node: &mut Node, partitions: &[i32]) {
         .with_assignment(Bytes::from(bytes));
     let request = sync("classic", &joined.member_id, joined.generation_id);
     assert_eq!(node.call(2, &request.with_assignments(vec![own])).error_code, 0);
+    requests::commit("classic", &["t"], 7)
+        .with_member_id(joined.member_id)
+        .with_generation_id_or_member_epoch(joined.generation_id)
 }
 
 #[test]
-fn members_that_have_not_committed_begin_a_new_partition_at_its_first_record() {
+fn a_group_only_begins_a_new_partition_at_its_first_record_once_it_has_committed() {
     let mut node = node();
-    take(&mut node, &[0, 1]);
-    assert_eq!(node.call(1, &subscribe("modern", "one", &["t"])).error_code, 0);
+    let classic = take(&mut node, &[0, 1]);
+    let joined = node.call(1, &subscribe("modern", "one", &["t"]));
+    let modern = requests::commit("modern", &["t"], 7)
+        .with_member_id(requests::text("one"))
+        .with_generation_id_or_member_epoch(joined.member_epoch);
     grow(&mut node.cluster, 3);
-    for group in ["classic", "modern"] {
-        assert_eq!(starts(&mut node.cluster, group), [-1, -1, 0]);
+    for (group, commit) in [("classic", classic), ("modern", modern)] {
+        assert_eq!(starts(&mut node.cluster, group), [-1, -1, -1]);
+        assert_eq!(node.call(9, &commit).topics[0].partitions[0].error_code, 0);
+        assert_eq!(starts(&mut node.cluster, group), [7, -1, 0]);
     }
 }
 
@@ -244,16 +293,17 @@ fn members_that_have_not_committed_begin_a_new_partition_at_its_first_record() {
 #[test]
 fn an_assigned_partition_that_the_coordinator_has_not_heard_of_is_new() {
     let mut node = node();
-    take(&mut node, &[0, 1, 2]);
+    let commit = take(&mut node, &[0, 1, 2]);
+    node.call(9, &commit);
     let told = node.call(5, &of_partitions(5, "classic", 4)).topics.remove(0).partitions;
-    assert_eq!(Vec::from_iter(told.iter().map(|it| it.committed_offset)), [-1, -1, 0, -1]);
+    assert_eq!(Vec::from_iter(told.iter().map(|it| it.committed_offset)), [7, -1, 0, -1]);
 }
 
 #[test]
 fn groups_from_before_the_rise_begin_the_partitions_that_come_after_it() {
     let mut node = node_at(FeatureLevel::FLOOR);
     commit(&mut node.cluster, "g", 0, 7);
-    take(&mut node, &[0, 1]);
+    let first_commit = take(&mut node, &[0, 1]);
     grow(&mut node.cluster, 3);
     assert_eq!(starts(&mut node.cluster, "g"), [7, -1, -1]);
     let groups = node.cluster.shard(0).unwrap().groups();
@@ -263,7 +313,8 @@ fn groups_from_before_the_rise_begin_the_partitions_that_come_after_it() {
     assert_eq!(node.call(1, &raise_to(6)).error_code, 0);
     grow(&mut node.cluster, 4);
     assert_eq!(starts(&mut node.cluster, "g"), [7, -1, -1, 0]);
-    assert_eq!(starts(&mut node.cluster, "classic"), [-1, -1, -1, 0]);
+    node.call(9, &first_commit);
+    assert_eq!(starts(&mut node.cluster, "classic"), [7, -1, -1, 0]);
 }
 
 #[test]
@@ -334,18 +385,57 @@ fn the_log_start_comes_from_another_node_also_after_a_failover() {
     assert_eq!(starts(&mut cluster, "g"), [7, 2, 2, 2]);
 }
 
+/// Three nodes with a topic of one replica. Its group `g` has a member, and has committed in
+/// partition 0. The returned partition was added since, and has lost its first two records. Its
+/// node is returned, too, and doesn't coordinate the group.
+fn with_new_partition_elsewhere() -> (Cluster, i32, usize) {
+    let mut cluster = Cluster::start_with(3, |_, config| config.groups = 3);
+    cluster.change(0, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");
+    cluster.run_ms(2000);
+    let topic = create_topic("t", 1, 1, &[("retention.ms", "-1")]);
+    assert_eq!(cluster.call(0, 7, &topic).topics[0].error_code, 0);
+    cluster.run_ms(100);
+    commit(&mut cluster, "g", 0, 7);
+    let at = coordinator(&cluster, "g");
+    cluster.call(at, 1, &subscribe("g", "one", &["t"]));
+    grow(&mut cluster, 4);
+    let partition = (1..4).find(|number| cluster.leader_of(("t", *number)) != at).unwrap();
+    lose_first_records(&mut cluster, partition);
+    let holder = cluster.leader_of(("t", partition));
+    (cluster, partition, holder)
+}
+
 #[test]
-fn a_consumer_waits_for_the_leader_of_a_new_partition_and_a_tool_does_not() {
-    let mut node = Node::plain_with(|config| config.shards = 2).with_topic("t");
-    let cluster = &mut node.cluster;
-    commit(cluster, "g", 0, 7);
-    grow(cluster, 3);
-    let at = coordinator(cluster, "g");
-    cluster.pause(1 - at, true);
-    let refused = cluster.call_within(at, 5, &of_partitions(5, "g", 3), 2000);
-    assert_eq!(ErrorCode(refused.error_code), ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
-    let listed = cluster.call_within(at, 5, &committed(5, "g", None), 2000);
-    assert_eq!((listed.error_code, listed.topics[0].partitions.len()), (0, 3));
-    cluster.pause(1 - at, false);
-    assert_eq!(starts(cluster, "g"), [7, 0, 0]);
+fn a_new_partition_without_a_leader_stops_no_other_and_loses_no_record() {
+    for coordinator_restarts in [false, true] {
+        let (mut cluster, partition, holder) = with_new_partition_elsewhere();
+        let cluster = &mut cluster;
+        let refused = cluster.fetch_once(("t", partition), 0, Isolation::Uncommitted);
+        assert_eq!(ErrorCode(refused.error_code), ErrorCode::OFFSET_OUT_OF_RANGE);
+        cluster.kill(holder);
+        cluster.run_ms(5000);
+        assert_eq!(starts(cluster, "g"), [7, 0, 0, 0]);
+        if coordinator_restarts {
+            let at = coordinator(cluster, "g");
+            cluster.kill(at);
+            cluster.restart(at);
+            cluster.run_ms(5000);
+        }
+
+        // The consumer asks as soon as the partition has a leader again.
+        cluster.restart(holder);
+        let request = fetch_request(("t", partition), 0, Isolation::Uncommitted);
+        let answer = loop {
+            let answer =
+                cluster.call(holder, 12, &request).responses.remove(0).partitions.remove(0);
+            if ErrorCode(answer.error_code) != ErrorCode::NOT_LEADER_OR_FOLLOWER {
+                break answer;
+            }
+            cluster.run_ms(1);
+        };
+        let (values, next) = values_in(&answer, 0, Isolation::Uncommitted);
+        assert_eq!((answer.error_code, values.len(), next), (0, 1, 3));
+        let other = cluster.fetch_once(("t", partition), 1, Isolation::Uncommitted);
+        assert_eq!(ErrorCode(other.error_code), ErrorCode::OFFSET_OUT_OF_RANGE);
+    }
 }

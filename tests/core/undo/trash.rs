@@ -2,12 +2,14 @@
 //!
 //! - `contents`: what a topic keeps, and what goes on while it is in the trash
 //! - `clients`: consumers and producers that run through a deletion and its undoing
+//! - `commits`: the offsets that consumers commit for a topic that was replaced
 //! - `purges`: when a topic leaves the trash for good, and what keeps it from being deleted
 //! - `rights`: ACLs and the audit log
 //! - `catalog`: the limits, the encoded catalog, and commands that come late
 
 mod catalog;
 mod clients;
+mod commits;
 mod contents;
 mod purges;
 mod rights;

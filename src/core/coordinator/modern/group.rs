@@ -94,6 +94,13 @@ impl ConsumerGroup {
         Outcome { records, answer }
     }
 
+    /// Removes members that haven't asked for it. Returns the records of that.
+    pub(crate) fn fence(&mut self, members: &[Rc<str>], env: &Env<'_>) -> Vec<ModernRecord> {
+        let mut records = Vec::new();
+        self.remove_members(members, env, &mut records);
+        records
+    }
+
     pub(super) fn emit(&mut self, records: &mut Records, record: ModernRecord) {
         self.state.apply(&record);
         records.push(record);

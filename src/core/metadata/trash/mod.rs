@@ -134,6 +134,11 @@ impl Trash {
         self.comebacks.get(id)
     }
 
+    /// Whether any topic has come back from the trash.
+    pub(crate) fn has_comebacks(&self) -> bool {
+        !self.comebacks.is_empty()
+    }
+
     /// The topics that the last command has purged.
     pub(crate) fn purged(&self) -> &[Purged] {
         &self.purged

@@ -74,6 +74,9 @@ impl Shard {
         // Since the last turn, this node may have been removed from a Raft group, or have become
         // its leader.
         self.follow_groups(now);
+        // Shard 0 may have told of a restored topic. The consumers of the topic that had its name
+        // must be fenced before their next commits are read.
+        self.follow_deletions(now);
         // Receive: check the requests of clients. Produced batches go into their group's request
         // queue. Other requests are answered, or wait in their handlers.
         self.take_requests(now);

@@ -15,7 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::log_starts::LogStarts;
-use super::new_partitions::{assigned_among, new_partitions, reading};
+use super::new_partitions::{assigned_among, has_offsets_in, new_partitions, reading};
 use super::{Coordination, code_of, group_of, text};
 use crate::coordinator::{CommittedOffset, StoredGroup};
 use crate::metadata::Topic;
@@ -73,11 +73,9 @@ impl Coordination<'_> {
                 let answer =
                     OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
                 let (member, epoch) = (group.member_id.as_deref(), group.member_epoch);
-                let found = self.stored(&group.group_id, member, epoch).and_then(|stored| {
-                    Ok((stored, self.topics(form, stored, group.topics.as_deref(), starts)?))
-                });
-                match found {
-                    Ok((stored, mut topics)) => {
+                match self.stored(&group.group_id, member, epoch) {
+                    Ok(stored) => {
+                        let mut topics = self.topics(form, stored, group.topics.as_deref(), starts);
                         if let Some(stored) = stored
                             && request.unknown_tagged_fields.contains_key(&MIRROR_TAG)
                         {
@@ -122,13 +120,12 @@ impl Coordination<'_> {
             request.topics.as_ref().map(|topics| topics.iter().map(in_new_words).collect());
         let mut topics_of = |stored| self.topics(form, stored, asked.as_deref(), starts);
         let mut response = OffsetFetchResponse::default();
-        let (topics, code) = match self.stored(&request.group_id, None, -1).and_then(&mut topics_of)
-        {
+        let (topics, code) = match self.stored(&request.group_id, None, -1).map(&mut topics_of) {
             Ok(topics) => (topics, ErrorCode::NONE),
             Err(code) if version >= GROUP_ERROR_FROM => {
                 return response.with_error_code(code.code());
             }
-            Err(code) => (topics_of(None).unwrap_or_default(), code),
+            Err(code) => (topics_of(None), code),
         };
         let failed = !code.is_none();
         let old = topics.into_iter().map(|topic| {
@@ -176,24 +173,24 @@ impl Coordination<'_> {
     }
 
     /// The group's offsets in the `asked` partitions, or all its offsets if none are asked for.
-    ///
-    /// # Errors
-    /// The log start of a newly added partition is still unknown, so the consumer must ask again.
     fn topics(
         &self,
         form: Form,
         stored: Option<&StoredGroup>,
         asked: Option<&[OffsetFetchRequestTopics]>,
         starts: &mut LogStarts,
-    ) -> Result<Vec<OffsetFetchResponseTopics>, ErrorCode> {
-        let Some(asked) = asked else { return Ok(self.all_topics(form, stored, starts)) };
-        let mut lacks_start = false;
+    ) -> Vec<OffsetFetchResponseTopics> {
+        let Some(asked) = asked else { return self.all_topics(form, stored, starts) };
         let topics = asked.iter().map(|topic| {
             let known = match form.by_id {
                 true => self.catalog.topic_by_id(&TopicId(*topic.topic_id.as_bytes())),
                 false => self.catalog.topic(topic.name.as_bytes()),
             };
-            let read = stored.zip(known).and_then(|(stored, known)| reading(stored, known));
+            let read = stored.zip(known).and_then(|(stored, known)| {
+                let read = reading(stored, known)?;
+                let names_new = topic.partition_indexes.iter().any(|number| read.is_new(*number));
+                (names_new && has_offsets_in(stored, known)).then_some(read)
+            });
             let unheard_of = stored.zip(known).filter(|_| read.is_some());
             let unheard_of = unheard_of.map_or_else(BTreeSet::new, |(stored, known)| {
                 unheard_of_among(stored, known, &topic.partition_indexes)
@@ -209,9 +206,7 @@ impl Coordination<'_> {
                 match found {
                     Ok((_, Some(partition))) => partition,
                     Ok((key, None)) if read.is_some_and(|read| read.is_new(number)) => {
-                        let start = starts.get(key);
-                        lacks_start |= start.is_none();
-                        new_partition(number, start)
+                        new_partition(number, starts.get(key))
                     }
                     Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) if unheard_of.contains(&number) => {
                         new_partition(number, None)
@@ -227,12 +222,10 @@ impl Coordination<'_> {
                 .with_topic_id(topic.topic_id)
                 .with_partitions(partitions.collect())
         });
-        let topics = topics.collect();
-        if lacks_start { Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) } else { Ok(topics) }
+        topics.collect()
     }
 
-    /// All of a group's offsets in partitions that still exist. Admin tools ask for these, and must
-    /// work while a partition has no leader. So an unknown log start is no error here.
+    /// All of a group's offsets in partitions that still exist.
     fn all_topics(
         &self,
         form: Form,
@@ -288,7 +281,8 @@ fn stored_partition(
 }
 
 /// The response for a newly added partition without a committed offset. It names the log start, so
-/// that the group begins at the first record.
+/// that the group begins at the first record. An unknown log start is guessed as 0, since clients
+/// repeat the whole request after an error in one partition, and read no other partition meanwhile.
 fn new_partition(number: i32, log_start: Option<i64>) -> OffsetFetchResponsePartitions {
     to_partition(number, None).with_committed_offset(log_start.unwrap_or(0))
 }

@@ -1,17 +1,20 @@
 //! A coordinator asks the leaders of new partitions for their log starts, to answer OffsetFetch.
 //!
 //! Offset 0 wouldn't do. If the first records are gone, it is out of range, and most consumers then
-//! skip to the end.
+//! skip to the end. But a partition without a leader must not stop its group in the others. So
+//! after a second the coordinator *guesses* 0, and announces that until a leader has heard it. That
+//! leader then serves a fetch from offset 0 at its log start (`fetch/guessed_starts`).
 //!
 //! A message first goes to the shard of this node that runs the receiving Raft group, or would run
 //! it. Only that shard is sure to have a connection to the group's leader on another node.
 //! `docs/dev/peer-protocol.md` has the bytes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::OffsetFetchRequest;
 
-use super::Coordination;
+use super::new_partitions::new_partitions;
+use super::{Coordination, group_of};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::RequestContext;
@@ -23,6 +26,10 @@ use hutong_protocol::model::time::Time;
 /// times it asks.
 const ASK_MS: u32 = 250;
 const ASKS_MAX: u32 = 4;
+
+/// The number of the questions that announce guesses. Nodes of release 0.6.0 answer them like any
+/// other question.
+const ANNOUNCEMENT: u64 = 0;
 
 /// How many partitions one message is about at most.
 const PARTITIONS_PER_MESSAGE: usize = 10_000;
@@ -53,6 +60,27 @@ pub(super) struct Question {
     starts: LogStarts,
     pub(super) ask_at: Time,
     asks: u32,
+}
+
+/// The partitions whose log starts this shard has guessed, and whose leaders haven't heard of that.
+#[derive(Debug, Default)]
+pub(super) struct Guesses {
+    keys: BTreeSet<FirstKey>,
+    announce_at: Time,
+}
+
+impl Guesses {
+    /// When the guesses are next announced, if there are any.
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        (!self.keys.is_empty()).then_some(self.announce_at)
+    }
+
+    fn add(&mut self, keys: impl Iterator<Item = FirstKey>, now: Time) {
+        if self.keys.is_empty() {
+            self.announce_at = now.after_ms(ASK_MS);
+        }
+        self.keys.extend(keys);
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,7 +143,7 @@ impl Coordination<'_> {
     ) {
         self.connections.hold(request_context.id);
         // The number is random, so that an answer meant for another coordinator matches no request.
-        let number = self.random.next_u64();
+        let number = self.random.next_u64().max(ANNOUNCEMENT + 1);
         let question =
             Question { request_context, request, starts, ask_at: self.now.time, asks: 0 };
         self.state.questions.insert(number, question);
@@ -123,7 +151,7 @@ impl Coordination<'_> {
     }
 
     /// Asks the leaders again for the log starts that are overdue. A request that has asked too
-    /// often is answered without them.
+    /// often is answered with guesses.
     #[cold]
     pub(super) fn repeat_questions(&mut self) {
         let all = self.state.questions.iter();
@@ -137,20 +165,52 @@ impl Coordination<'_> {
         let Some(question) = self.state.questions.get_mut(&number) else { return };
         question.ask_at = self.now.time.after_ms(ASK_MS);
         question.asks += 1;
+        let keys = Vec::from_iter(question.starts.missing());
+        if question.asks > ASKS_MAX || !self.ask_for(number, keys) {
+            self.end_question(number);
+        }
+    }
+
+    /// Sends a question to the leaders of partitions. Returns false if there is nobody to ask, or
+    /// this shard has no coordinator any more.
+    fn ask_for(&mut self, number: u64, keys: Vec<FirstKey>) -> bool {
+        let from = self.groups.coordinators().next().map(|(group, _)| group.log.id);
+        let Some(from) = from else { return false };
         // Look the partitions up again, since one may have moved since the last attempt.
         let mut by_group = BTreeMap::<_, Vec<_>>::new();
-        let keys = question.starts.missing().map(|key| self.catalog.present_key(key));
+        let keys = keys.into_iter().map(|key| self.catalog.present_key(key));
         for place in keys.filter_map(|key| self.catalog.placement(key)) {
             by_group.entry(place.group).or_default().push(place.key);
         }
-        let goes_on = question.asks <= ASKS_MAX && !by_group.is_empty();
-        let from = self.groups.coordinators().next().map(|(group, _)| group.log.id);
-        let Some(from) = from.filter(|_| goes_on) else { return self.end_question(number) };
-        for (to, keys) in by_group {
+        for (to, keys) in &by_group {
             for keys in keys.chunks(PARTITIONS_PER_MESSAGE).map(<[_]>::to_vec) {
-                self.send(to, &Message::Question { number, from, keys });
+                self.send(*to, &Message::Question { number, from, keys });
             }
         }
+        !by_group.is_empty()
+    }
+
+    /// Tells the partitions' leaders that consumers may have offset 0 in place of the log starts.
+    #[cold]
+    pub(super) fn announce_guesses(&mut self) {
+        let catalog = self.catalog;
+        let guesses = &mut self.state.guesses;
+        guesses.announce_at = self.now.time.after_ms(ASK_MS);
+        guesses.keys.retain(|key| catalog.placement(catalog.present_key(*key)).is_some());
+        let keys = Vec::from_iter(guesses.keys.iter().copied());
+        if !self.ask_for(ANNOUNCEMENT, keys) {
+            self.state.guesses.keys.clear();
+        }
+    }
+
+    /// Announces the new partitions of all groups with members, because the last coordinator may
+    /// have guessed their log starts.
+    #[cold]
+    pub(super) fn inherit_guesses(&mut self, raft_group: RaftGroupId) {
+        let store = &group_of(self.groups, raft_group).log.stores.consumer_groups;
+        let running = store.groups().filter(|(_, stored)| stored.member_count() > 0);
+        let keys = running.flat_map(|(_, stored)| new_partitions(self.catalog, stored));
+        self.state.guesses.add(keys, self.now.time);
     }
 
     fn end_question(&mut self, number: u64) {
@@ -159,6 +219,7 @@ impl Coordination<'_> {
         {
             let response = self.fetch_response(request_context, &request, &mut starts);
             self.connections.respond(request_context, &response);
+            self.state.guesses.add(starts.missing(), self.now.time);
         }
     }
 
@@ -180,8 +241,15 @@ impl Coordination<'_> {
             (Ok(Message::Question { number, from, keys }), Some(log)) => {
                 let partitions = keys.into_iter().filter_map(|key| log.partitions.by_key(key));
                 let starts = partitions.map(|partition| (partition.key, partition.log_start().0));
-                let starts = starts.collect();
-                self.send(from, &Message::Answer { number, starts });
+                let starts = Vec::from_iter(starts);
+                if number != ANNOUNCEMENT || self.accept_guesses(group, &starts) {
+                    self.send(from, &Message::Answer { number, starts });
+                }
+            }
+            (Ok(Message::Answer { number: ANNOUNCEMENT, starts }), Some(_)) => {
+                for place in starts.iter().filter_map(|(key, _)| self.catalog.placement(*key)) {
+                    self.state.guesses.keys.remove(&place.first_key);
+                }
             }
             (Ok(Message::Answer { number, starts }), _)
                 if self.state.questions.contains_key(&number) =>
@@ -195,6 +263,19 @@ impl Coordination<'_> {
             }
             _ => {}
         }
+    }
+
+    /// As the leader of partitions with these log starts, notes that offset 0 stands for them.
+    /// Returns false if the leadership is too new for that.
+    fn accept_guesses(&mut self, group: RaftGroupId, starts: &[(PartitionKey, i64)]) -> bool {
+        let Some(log) = self.groups.get_mut(group).map(|group| &mut group.log) else {
+            return false;
+        };
+        let Some(leader) = &mut log.leaders.consumer_groups.leader else { return false };
+        leader.guessed_starts.retain(|key| log.partitions.slot(*key).is_some());
+        let trimmed = starts.iter().filter(|(_, start)| *start > 0);
+        leader.guessed_starts.extend(trimmed.map(|(key, _)| *key));
+        true
     }
 
     fn on_starts(&mut self, number: u64, starts: Vec<(PartitionKey, i64)>) {

@@ -11,6 +11,7 @@
 //! - `describe`: the requests that describe, list and delete groups
 //! - `offsets`, `staging`, `fetch`: commit offsets, with or without a transaction, and return them
 //! - `new_partitions`, `log_starts`: a group begins an added partition at its first record
+//! - `restored`: what groups do when a topic comes back from the trash
 //! - `retention`, `eviction`: delete offsets that have expired, and idle groups when room runs out
 //! - `audit`: the lines of the audit log for deleted groups, and for reset or deleted offsets
 //! - `topics`: the part of the catalog that the coordinator sees
@@ -65,6 +66,7 @@ mod find;
 mod log_starts;
 mod new_partitions;
 mod offsets;
+mod restored;
 mod retention;
 mod staging;
 mod topics;
@@ -81,6 +83,7 @@ pub struct ConsumerGroups {
     retention: Option<retention::Cursor>,
     /// The OffsetFetch requests that wait for the leaders of new partitions.
     questions: BTreeMap<u64, log_starts::Question>,
+    guesses: log_starts::Guesses,
     audited: audit::Audited,
 }
 
@@ -124,7 +127,8 @@ impl ConsumerGroups {
     /// The earliest time at which a timer of the coordinators is due.
     pub(crate) fn next_deadline(&self, groups: &RaftGroups) -> Option<Time> {
         let own = groups.coordinators().filter_map(|(_, coordinator)| coordinator.next_deadline());
-        own.chain(self.questions.values().map(|question| question.ask_at)).min()
+        let questions = self.questions.values().map(|question| question.ask_at);
+        own.chain(questions).chain(self.guesses.next_deadline()).min()
     }
 }
 
@@ -267,12 +271,18 @@ impl Coordination<'_> {
     /// Handles the coordinators' timers that are due, and does their periodic maintenance.
     pub fn expire(&mut self) {
         let is_due = |at: Option<Time>| at.is_some_and(|at| at <= self.now.time);
-        let due = self.groups.coordinators().filter(|(_, known)| is_due(known.next_deadline()));
+        let due = self.groups.coordinators().filter(|(_, coordinator)| {
+            is_due(coordinator.next_deadline()) || coordinator.has_emptied_groups()
+        });
         for raft_group in due.map(|(group, _)| group.log.id).collect::<Vec<RaftGroupId>>() {
             self.with_env(raft_group, Coordinator::expire);
+            self.renew_emptied(raft_group);
         }
         if !self.state.questions.is_empty() {
             self.repeat_questions();
+        }
+        if self.state.guesses.next_deadline().is_some_and(|at| at <= self.now.time) {
+            self.announce_guesses();
         }
         if self.catalog.level() >= FeatureLevel::SAFE_DEFAULTS {
             self.poll_stores();
@@ -291,7 +301,12 @@ impl Coordination<'_> {
             has_work.then_some((group.log.id, is_new))
         });
         for (raft_group, is_new) in Vec::from_iter(work) {
-            if is_new { self.find_topics(raft_group) } else { self.evict(raft_group) }
+            if is_new {
+                self.find_topics(raft_group);
+                self.inherit_guesses(raft_group);
+            } else {
+                self.evict(raft_group);
+            }
         }
     }
 

@@ -7,18 +7,20 @@
 //! assigned one of its partitions, or with its first commit there. Only the topic's number of
 //! partitions at that moment is recorded. So adding a partition needs no write for each group, and
 //! there is no such write that a consumer's OffsetFetch could overtake.
+//!
+//! No partition is new to a group that has no offsets in the topic. A group that never commits
+//! would otherwise get all the partition's records again at each rebalance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::offsets::Subscribed;
 use super::{Coordination, Reply, group_of};
-use crate::coordinator::classic::{Answer, State};
+use crate::coordinator::classic::Answer;
 use crate::coordinator::modern::embedded::{self, CONSUMER};
 use crate::coordinator::modern::{ModernState, TopicPartition};
 use crate::coordinator::store::ReadTopic;
 use crate::coordinator::{ClassicState, StoredGroup};
 use crate::metadata::{Catalog, Topic};
-use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The partitions that were added after a group began to read their topic, and in which it has no
@@ -29,11 +31,19 @@ pub(crate) fn new_partitions<'a>(
 ) -> impl Iterator<Item = FirstKey> {
     let topics = stored.topics.iter();
     let topics = topics.filter_map(|(key, read)| Some((topic_of(catalog, *key)?, read)));
-    let new = topics.flat_map(|(topic, read)| {
+    let grown = topics.filter(|(topic, read)| topic.partitions.len() > read.partitions as usize);
+    let new = grown.filter(|(topic, _)| has_offsets_in(stored, topic)).flat_map(|(topic, read)| {
         let added = topic.partitions.iter().enumerate().skip(read.partitions as usize);
         added.filter(|(number, _)| read.is_new(*number as i32)).map(|(_, place)| place.first_key)
     });
     new.filter(|key| !stored.offsets.contains_key(key))
+}
+
+/// Whether a group has a committed offset in a topic, or one that waits for its transaction.
+pub(super) fn has_offsets_in(stored: &StoredGroup, topic: &Topic) -> bool {
+    let has_offset = |key| stored.offsets.contains_key(key) || stored.staged.contains_key(key);
+    let has_any = !stored.offsets.is_empty() || !stored.staged.is_empty();
+    has_any && topic.partitions.iter().any(|place| has_offset(&place.first_key))
 }
 
 /// The partitions that are assigned to a group's members.
@@ -153,31 +163,6 @@ fn key_of_topic(topic: &Topic) -> FirstKey {
 }
 
 impl Coordination<'_> {
-    /// Rebalances the classic groups that subscribe to a topic that was restored from the trash,
-    /// and haven't assigned all its partitions. Their leaders may have made the assignment while
-    /// the topic was gone, or while a smaller topic had its name. Some clients would only notice
-    /// the missing partitions minutes later.
-    pub(crate) fn assign_restored(&mut self, key: PartitionKey) {
-        let Some((topic, _)) = self.catalog.live_partition(key) else { return };
-        let count = topic.partitions.len();
-        let mut lacking = Vec::new();
-        for (group, coordinator) in self.groups.coordinators() {
-            for (id, live) in coordinator.classic_groups() {
-                if live.state == State::Stable
-                    && live.protocol_type == CONSUMER
-                    && Subscribed::of(live).contains(&topic.name)
-                    && let Some(stored) = group.log.stores.consumer_groups.group(id)
-                    && assigned_among(stored, topic, (0..count as i32).collect()).len() < count
-                {
-                    lacking.push((group.log.id, id.to_owned()));
-                }
-            }
-        }
-        for (raft_group, id) in lacking {
-            self.with(raft_group, |coordinator, context| coordinator.reassign(context, &id));
-        }
-    }
-
     /// The topics that must be recorded as read by a group if it commits offsets in the partitions
     /// with these `keys`, each with its number of partitions.
     pub(super) fn begun_by(

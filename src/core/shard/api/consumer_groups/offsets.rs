@@ -45,6 +45,7 @@ impl Coordination<'_> {
         let by_id = request_context.version() >= TOPIC_IDS_FROM;
         let allowed = self.rights.group(&request.group_id);
         let is_copy = request.unknown_tagged_fields.contains_key(&MIRROR_TAG);
+        let admitted = allowed.and_then(|()| self.may_commit(request_context.version(), request));
         let mut offsets = Vec::new();
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
@@ -55,6 +56,13 @@ impl Coordination<'_> {
                 });
                 let offset = self.to_offset(request.retention_time_ms, partition);
                 let code = match (key, offset) {
+                    (Ok(key), Ok(offset))
+                        if admitted.is_ok_and(|raft_group| {
+                            self.is_for_other_topic(raft_group, &request.group_id, key, &offset)
+                        }) =>
+                    {
+                        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                    }
                     (Ok(key), Ok(offset)) => {
                         let copied = is_copy.then_some(offset.offset);
                         offsets.push((key, CommittedOffset { copied, ..offset }));
@@ -73,7 +81,7 @@ impl Coordination<'_> {
         });
         let mut response = OffsetCommitResponse::default().with_topics(topics.collect());
         let metadata_bytes: usize = offsets.iter().map(|(_, offset)| offset.metadata.len()).sum();
-        match allowed.and_then(|()| self.may_commit(request_context.version(), request)) {
+        match admitted {
             Ok(_) if offsets.is_empty() => {}
             Ok(_) if metadata_bytes > COMMIT_METADATA_BYTES_MAX => {
                 refuse_commit(&mut response, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);

@@ -70,8 +70,9 @@ impl Coordination<'_> {
         let other = std::mem::replace(&mut self.rights, own);
         let admitted = admitted
             .and_then(|number| self.may_stage(request_context.version(), request).and(Ok(number)));
-        let allowed =
-            admitted.map(drop).map_err(|code| in_version(code, request_context.version()));
+        let allowed = admitted
+            .map(|(raft_group, _)| raft_group)
+            .map_err(|code| in_version(code, request_context.version()));
         let (response, offsets) = self.offsets_to_stage(request, allowed);
         self.rights = other;
         let Some((raft_group, number)) = admitted.ok().filter(|_| !offsets.is_empty()) else {
@@ -98,12 +99,12 @@ impl Coordination<'_> {
     fn offsets_to_stage(
         &self,
         request: &TxnOffsetCommitRequest,
-        allowed: Result<(), ErrorCode>,
+        allowed: Result<RaftGroupId, ErrorCode>,
     ) -> (TxnOffsetCommitResponse, Vec<(FirstKey, CommittedOffset)>) {
         let mut offsets = Vec::new();
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
-                let taken = allowed.and_then(|()| {
+                let taken = allowed.and_then(|raft_group| {
                     let key = self.key_of(&topic.name, partition.partition_index)?;
                     let offset = CommittedOffset {
                         offset: partition.committed_offset,
@@ -113,6 +114,11 @@ impl Coordination<'_> {
                         expires_at: None,
                         copied: None,
                     };
+                    if self.is_for_other_topic(raft_group, &request.group_id, key, &offset) {
+                        // With this code, clients abort the transaction. They would repeat the
+                        // request for ever if its topic were called unknown.
+                        return Err(ErrorCode::ILLEGAL_GENERATION);
+                    }
                     offsets.push((key, offset));
                     Ok(())
                 });

@@ -58,6 +58,8 @@ pub struct Fetch {
     /// make it go back to the leader after an error.
     pub stays_at_follower: bool,
     pub deadline: Time,
+    /// When the request came.
+    pub began: Time,
     /// How many more bytes must be committed before it is worth checking the request again.
     pub missing: i64,
     /// The catalog's version when the client's rights were checked.
@@ -182,6 +184,7 @@ impl Job {
             session_id: NO_SESSION,
             opens_session: false,
             stays_at_follower,
+            began: now,
             deadline: now + Duration::from_millis(wait_ms),
             missing: 0,
             catalog_version: context.catalog.version,

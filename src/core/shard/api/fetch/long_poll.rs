@@ -108,7 +108,7 @@ impl Fetches {
     }
 
     /// Ends a long poll's wait, and resets it so that it reads all its partitions again.
-    fn unpark(&mut self, id: JobId) {
+    pub(super) fn unpark(&mut self, id: JobId) {
         let job = &mut self.jobs[id];
         job.parked = false;
         self.parked_parts -= job.progress.parts.len();
@@ -279,6 +279,7 @@ mod tests {
             opens_session,
             stays_at_follower: false,
             catalog_version: 0,
+            began: Time(0),
             deadline,
             missing,
         };

@@ -22,6 +22,7 @@
 //! - `long_poll`: a fetch that found too few records waits for more
 //! - `catalog_changes`: checks a fetch again whose topic may have changed while it waited
 //! - `beyond_end`: a fetch from beyond the log's end waits for a read index check
+//! - `guessed_starts`: offset 0 may stand for the log start of an added partition
 //! - `incremental`, `session`, `session_cache`: fetch sessions, whose requests only name changes
 //! - `racks`: consumers read from a follower in their own rack
 //! - `response`: the response to a fetch
@@ -71,6 +72,7 @@ mod context;
 mod counting;
 mod disk_readers;
 mod for_broker;
+mod guessed_starts;
 mod ids;
 mod incremental;
 mod job;
@@ -388,6 +390,9 @@ impl Fetches {
             }
             if failed && open && self.needs_read_index_check(id, now, context.groups) {
                 return self.park(id, now);
+            }
+            if failed && open && self.follow_guesses(id, now, context) {
+                return;
             }
         }
         let mut job = self.jobs.remove(id);
