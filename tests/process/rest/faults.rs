@@ -28,11 +28,10 @@ fn a_write_in_doubt_is_not_repeated_in_a_topic_that_takes_the_name() {
     run(all, "topic create t -p 1");
     produce(all, "t", "old\n");
     run(all, "topic delete t");
-    run(all, "cluster add-groups 1 --replicas 1");
     run(all, "topic create t -p 1 --replication-factor 1");
     produce(all, "t", "new\n");
     let told: Value = serde_json::from_str(&run(all, "topic describe t --json")).unwrap();
-    let holder = told[0]["partitions"][0]["leader"].as_u64().unwrap() as usize / 1000;
+    let holder = told[0]["partitions"][0]["leader"].as_u64().unwrap() as usize / 1000 - 1;
     let leader = &nodes.all[holder];
     let door = &nodes.all[(holder + 1) % 3];
     let caller = Caller::at(door);
