@@ -69,8 +69,8 @@ fn delete_as(cluster: &mut Cluster, args: &DeleteArgs, kind: Deletion) -> Result
     }
     if is_any_kept && let Some(node) = crowded_node(cluster) {
         complain(&format!(
-            "the disk of node {node} is at least {TRASH_DISK_PERCENT} % full, so it purges the \
-             deleted topics that it has within seconds"
+            "the disk of node {node} is at least {TRASH_DISK_PERCENT} % full, so it may purge \
+             the deleted topics that it has within seconds"
         ));
     }
     if args.purge {

@@ -81,7 +81,10 @@ def scenario(stage: Stage) -> None:
     stage.until("a client has created the topic", lambda: TOPIC in app.topic_ids())
     app.produces()
     stage.done("created")
-    app.hutong(f"topic undelete {TOPIC} --replace")
+    stage.until("the group reads the new topic", lambda: set(app.records(TOPIC)) & app.numbers("got"))
+    refused = app.attempt(f"topic undelete {TOPIC} --replace")
+    check(refused.returncode != 0 and GROUP in refused.stderr, f"the group isn't named: {refused.stderr}")
+    app.hutong(f"topic undelete {TOPIC} --replace --force")
     check(app.topic_ids()[TOPIC] == first, "the topic that came back has another id")
     app.goes_on("replace")
 

@@ -76,6 +76,10 @@ pub enum ShardMessage {
     Members { group: RaftGroupId, told: MembersTold },
     /// To shard 0: the sizes of the groups that the sender leads.
     Report(ShardReport),
+    /// From shard 0: the disk is almost full, so the size of the trash is needed.
+    AskTrashBytes,
+    /// To shard 0: the size of the sender's replicas of the topics in the trash.
+    TrashBytes(u64),
     /// Encoded messages about transactions, for the leader of a group that runs on the receiver.
     Transactions { group: RaftGroupId, messages: Bytes },
     /// An encoded message about queues, for the leader of a group that runs on the receiver.
@@ -90,9 +94,9 @@ pub enum ShardMessage {
 impl ShardMessage {
     /// Whether the message may be dropped if the receiving shard's mailbox is full. Messages about
     /// transactions, queues, moves and log starts may, since they are repeated until they are
-    /// answered. Notices of a newer catalog and load reports are repeated, too. A report of used
-    /// quota may be dropped because it would be outdated by the time it is read, and would throttle
-    /// clients for no reason.
+    /// answered. Notices of a newer catalog, load reports and the sizes of the trash are repeated,
+    /// too. A report of used quota may be dropped because it would be outdated by the time it is
+    /// read, and would throttle clients for no reason.
     pub fn may_be_dropped(&self) -> bool {
         matches!(
             self,
@@ -102,6 +106,8 @@ impl ShardMessage {
                 | ShardMessage::Starts { .. }
                 | ShardMessage::NewerCatalog(_)
                 | ShardMessage::Report(_)
+                | ShardMessage::AskTrashBytes
+                | ShardMessage::TrashBytes(_)
                 | ShardMessage::QuotasSpent { .. }
         )
     }
@@ -138,6 +144,8 @@ impl ShardMessage {
             | ShardMessage::Overview(_)
             | ShardMessage::InSync(_)
             | ShardMessage::Members { .. }
+            | ShardMessage::AskTrashBytes
+            | ShardMessage::TrashBytes(_)
             | ShardMessage::MustLinger
             | ShardMessage::Leaves { .. }
             | ShardMessage::HasTransactions => 0,

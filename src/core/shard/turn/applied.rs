@@ -145,14 +145,19 @@ impl Shard {
         );
     }
 
-    /// Continues fetches that have new records.
-    pub(crate) fn wake_fetches(&mut self, now: Now) {
+    /// Updates the shard for the partitions that the catalog has just deleted or restored.
+    pub(super) fn follow_deletions(&mut self, now: Now) {
         for key in self.cluster.control.take_deleted() {
             self.apis.fetches.on_deleted(key);
             self.follow_trash(key, now);
             // The answer to the deletion may wait for this node's gossip.
             self.cluster.hurry_gossip();
         }
+    }
+
+    /// Continues fetches that have new records.
+    pub(crate) fn wake_fetches(&mut self, now: Now) {
+        self.follow_deletions(now);
         let (fetches, mut context) = self.fetching();
         fetches.advance(now.time, &mut context);
         self.again |= self.apis.fetches.poll_read_index_checks(&mut self.groups);
@@ -168,7 +173,7 @@ impl Shard {
         });
         self.apis.produce.gaps.restored.note(key, end);
         if matches!(self.cluster.control.catalog.live_partition(key), Some((_, 0))) {
-            self.coordination(now).assign_restored(key);
+            self.coordination(now).follow_restore(key);
         }
         for purged in std::mem::take(&mut self.cluster.control.purged) {
             self.storage_work().on_purged(&purged, now);

@@ -84,7 +84,7 @@ impl Shard {
             }
             Input::DiskMeasured { space } => {
                 self.storage.disk_space = space;
-                let purge = self.storage_work().give_way(now);
+                let purge = self.storage_work().follow_disk(now);
                 self.propose_purges(purge);
                 self.admin(now).disk_measured(space);
             }
@@ -158,6 +158,11 @@ impl Shard {
                 if let Some(mut control) = self.controlling() {
                     control.on_report(from, report, now.time);
                 }
+            }
+            ShardMessage::AskTrashBytes => self.storage_work().tell_trash_bytes(),
+            ShardMessage::TrashBytes(bytes) => {
+                let purge = self.storage_work().on_trash_bytes(from, bytes, now);
+                self.propose_purges(purge);
             }
             ShardMessage::HasTransactions => self.cluster.view.has_transactions = true,
             ShardMessage::MustLinger => self.cluster.view.must_linger = true,

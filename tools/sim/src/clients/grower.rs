@@ -35,6 +35,8 @@ const PRODUCER: u32 = 900_002;
 const TIMEOUT_MS: i32 = 1000;
 /// How long the client waits for a response, in nanoseconds.
 const RESPONSE_TIMEOUT: u64 = 2 * SECOND;
+/// How long a coordinator waits for a log start, with an allowance for a fast clock.
+const GUESS_AFTER: u64 = 900 * MS;
 
 /// The client that adds partitions. It asks any shard, until one happens to be the right one.
 #[derive(Debug, Default)]
@@ -45,6 +47,7 @@ pub struct Grower {
     asked: Option<Request>,
     answer: Option<Bytes>,
     sent_at: u64,
+    answered_at: u64,
     sequence: u64,
 }
 
@@ -140,7 +143,9 @@ impl Grower {
             let partition = (id, number);
             let is_current = world.is_calm_since(self.sent_at)
                 || consensus.group_of(&partition).is_some_and(leads);
-            let lowest = if is_current { self.starts[number as usize] } else { 0 };
+            // A coordinator that has waited for the partition's leader in vain guesses 0.
+            let is_guess = offset == 0 && self.answered_at >= self.sent_at + GUESS_AFTER;
+            let lowest = if is_current && !is_guess { self.starts[number as usize] } else { 0 };
             let right = match number as usize {
                 0 => COMMITTED..=COMMITTED,
                 1..PARTITIONS_FIRST => -1..=-1,
@@ -202,8 +207,9 @@ impl Behaviour for Grower {
         Ok(Some(40 * MS))
     }
 
-    fn told(&mut self, _: &mut World, reply: Reply) {
+    fn told(&mut self, world: &mut World, reply: Reply) {
         if let Reply::Frame(frame) = reply {
+            self.answered_at = world.now;
             self.answer = Some(frame);
         }
     }

@@ -154,6 +154,8 @@ pub struct Circumstances {
     pub is_packed: bool,
     /// Whether a fetch asked a leader for an offset beyond its log's end.
     pub is_beyond_end: bool,
+    /// Whether a fetch has an offset that a coordinator may have guessed for an added partition.
+    pub may_be_guess: bool,
 }
 
 impl Asked {

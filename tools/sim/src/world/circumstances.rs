@@ -35,6 +35,7 @@ impl World {
             found.groups.push((*partition, placement.group.0));
             let end = end_at_leader(host, placement);
             found.is_beyond_end |= end.is_some_and(|end| end < *from);
+            found.may_be_guess |= *from == 0 && partition.1 > 0;
         }
         found
     }

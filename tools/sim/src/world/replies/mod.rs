@@ -41,6 +41,8 @@ const REPORT_AFTERMATH: u64 = 5 * SECOND;
 
 /// How long a fetch may wait for a read index check, with an allowance for a slow clock.
 const READ_INDEX_CHECK_WAIT: u64 = 1100 * MS;
+/// The same for the announcement that a coordinator has guessed offset 0.
+const ANNOUNCEMENT_WAIT: u64 = 1100 * MS;
 
 impl World {
     /// The node has sent a complete response. Returns the request that it belongs to.
@@ -78,6 +80,7 @@ impl World {
             || reads && (!host.rotten.is_empty() || host.repaired_at >= arrived)
             || self.may_await_bucket(asked)
             || asked.at_arrival.is_beyond_end && self.now <= arrived + READ_INDEX_CHECK_WAIT
+            || asked.at_arrival.may_be_guess && self.now <= arrived + ANNOUNCEMENT_WAIT
     }
 
     /// Checks that a connection's oldest request doesn't wait for too long.
