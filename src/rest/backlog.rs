@@ -154,7 +154,8 @@ impl Backlog {
                 | ErrorCode::INVALID_PRODUCER_EPOCH
         );
         let is_refused = is_final(&refusal) || code == ErrorCode::KAFKA_STORAGE_ERROR;
-        // The last code means that the schemas couldn't be checked.
+        // The last code means that the schemas couldn't be checked, or that the partition has
+        // forgotten the producer and wants the batch again.
         let is_unwritten = matches!(
             code,
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION

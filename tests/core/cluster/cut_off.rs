@@ -72,6 +72,9 @@ fn a_topic_stays_while_its_only_holder_is_cut_off_and_keeps_what_that_acknowledg
     for node in [0, 1] {
         assert_timed_out(&delete(&mut cluster, node, "single"), "isn't deleted, since node 2");
     }
+    // Without a timeout, librdkafka would take REQUEST_TIMED_OUT for a success.
+    let hurried = cluster.call(0, 6, &deletion(&["single"]).with_timeout_ms(0));
+    assert_eq!(codes(&hurried), [ErrorCode::BROKER_NOT_AVAILABLE]);
     assert_eq!(cluster.produce(HOLDER, "single", -1), Outcome::At(1));
     cluster.cut_off(HOLDER, false);
     cluster.run_ms(4000);

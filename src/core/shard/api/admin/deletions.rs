@@ -116,6 +116,18 @@ impl AdminRequests {
         self.deletions.entry(id).or_default().insert(part, Deletion { groups, step });
     }
 
+    /// Changes the error for the topics that stay, in a request without a timeout. To such a
+    /// client, REQUEST_TIMED_OUT means that the deletion has begun. librdkafka reports a success.
+    fn refuse_held(&mut self, id: usize) {
+        let deletions = self.deletions.get(&id).into_iter().flatten();
+        let held = deletions.filter(|(_, deletion)| matches!(deletion.step, Step::Held { .. }));
+        for part in Vec::from_iter(held.map(|(part, _)| *part)) {
+            if let Some(entry) = self.entry_mut(id, part) {
+                entry.error_code = ErrorCode::BROKER_NOT_AVAILABLE.code();
+            }
+        }
+    }
+
     fn response_mut(&mut self, id: usize) -> Option<&mut Response> {
         self.requests.get_mut(&id).map(|request| &mut request.response)
     }
@@ -151,6 +163,9 @@ impl Admin<'_> {
             self.requests.hold_answer(id, part, groups, Some(goal));
         }
         self.poll_deletions_of(id);
+        if deadline <= self.now.time {
+            self.requests.refuse_held(id);
+        }
         self.requests.answer_if_complete(id, self.connections);
     }
 
