@@ -3,6 +3,7 @@
 use super::files::{first_segment, space, wait_until_trimmed};
 use super::stream::{COMPACTED, Client, SEGMENT, Stream};
 use super::{PATIENCE, assert_whole, lone_node};
+use crate::program::ask;
 use crate::records::read_partition;
 use crate::waiting::wait_until;
 
@@ -51,6 +52,8 @@ fn a_quiet_topic_takes_the_space_of_its_records_and_not_that_of_its_neighbours()
     wait_until("only the quiet topic's 800 kB are left of three segments", PATIENCE, || {
         first_segment(&node) >= 3 && space(&node, "dense-") < 1_000_000
     });
+    // Otherwise retention could still move the log start between the question for it and the fetch.
+    ask(&node.address(), "topic alter busy --config retention.bytes=-1").ok();
     node.kill_and_restart();
     quiet.check(client);
     let start = busy.offset_at(client, -2);
