@@ -83,10 +83,11 @@ pub struct LastRead {
 }
 
 impl LastRead {
-    /// The last of these batches.
+    /// The last of these batches, unless it has no leader epoch. Clients don't validate then.
     pub fn of(batches: &[u8]) -> Option<LastRead> {
         let (_, last) = record_batch::batches(batches).last()?;
-        Some(LastRead { epoch: last.leader_epoch, end: last.last_offset() + 1 })
+        let end = last.last_offset() + 1;
+        (last.leader_epoch >= 0).then_some(LastRead { epoch: last.leader_epoch, end })
     }
 }
 

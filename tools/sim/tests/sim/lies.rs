@@ -53,7 +53,7 @@ mod cluster {
 
     #[test]
     fn acknowledging_before_the_flush() {
-        breaks(large_journals(3), Lie::AcknowledgesEarly, 6, LOST);
+        breaks(large_journals(3), Lie::AcknowledgesEarly, 7, LOST);
     }
 
     #[test]
