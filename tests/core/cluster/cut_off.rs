@@ -95,6 +95,23 @@ fn a_waiting_deletion_is_done_when_the_holder_is_back_and_holds_up_no_other_topi
 }
 
 #[test]
+fn a_node_that_is_back_sends_no_command_whose_client_has_given_up() {
+    let mut cluster = Cluster::with_topic(3);
+    cluster.cut_off(HOLDER, true);
+    cluster.run_ms(1000);
+    let answer = cluster.call(HOLDER, 6, &deletion(&["t"]).with_timeout_ms(1000));
+    assert_eq!(codes(&answer), [ErrorCode::REQUEST_TIMED_OUT]);
+    cluster.run_ms(3000);
+    // This client still waits, so its command is made however long the node was away.
+    let waiting = cluster.send(HOLDER, 7, &create_topic("u", 1, -1, &[]).with_timeout_ms(60_000));
+    cluster.run_ms(8000);
+    cluster.cut_off(HOLDER, false);
+    assert_eq!(waiting.answer(&mut cluster).topics[0].error_code, 0);
+    cluster.run_ms(2000);
+    assert!(has_topic(&cluster, 0, "t") && has_topic(&cluster, 0, "u"));
+}
+
+#[test]
 fn a_topic_with_three_replicas_waits_for_nobody() {
     let mut cluster = with_single();
     cluster.cut_off(HOLDER, true);

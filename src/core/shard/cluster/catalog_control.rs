@@ -40,6 +40,10 @@ const RESULTS_KEPT: usize = 4096;
 const NO_CATALOG: CatalogError = CatalogError::NoLeader;
 /// How many proposals of this node may wait for a leader of group 0. Further ones are refused.
 const PROPOSALS_MAX: usize = 16_384;
+/// How long a proposal waits for a leader of group 0. That is enough for a few elections. A node
+/// that was cut off must not send old commands when it is back: their clients have given up, and
+/// the commands would undo the changes that were made since.
+const PROPOSAL_WAIT_MS: u32 = 3000;
 
 /// A catalog command that must be forwarded to the node that leads group 0.
 #[derive(Debug)]
@@ -47,6 +51,8 @@ pub struct Proposal {
     pub number: u64,
     pub command: Command,
     request_id: CommandId,
+    /// It is set at the first tick of Raft's clock that finds the proposal waiting.
+    expires_at: Option<Time>,
 }
 
 /// The waiter on this shard that gets the result of a catalog command.
@@ -220,6 +226,23 @@ impl CatalogControl {
         self.submit(request, command, cluster, groups, outputs);
     }
 
+    /// Gives up the proposals that have waited too long for a leader. Called with every tick of
+    /// Raft's clock. The command of an admin request that still waits is then proposed again.
+    pub(crate) fn expire_proposals(
+        &mut self,
+        now: Time,
+        cluster: &ClusterView,
+        outputs: &mut VecDeque<Output>,
+    ) {
+        for mut proposal in std::mem::take(&mut self.proposals) {
+            if now < *proposal.expires_at.get_or_insert(now.after_ms(PROPOSAL_WAIT_MS)) {
+                self.proposals.push_back(proposal);
+            } else {
+                self.lost(Some(proposal.request_id), cluster, outputs);
+            }
+        }
+    }
+
     /// Handles the catalog commands whose results were lost when group 0 changed its leader: finds
     /// out whether each was committed, and proposes it again if need be. Called with every tick of
     /// Raft's clock. `is_open` says whether an admin request still waits.
@@ -289,7 +312,7 @@ impl CatalogControl {
         } else if self.proposals.len() < PROPOSALS_MAX {
             let number = self.next_proposal;
             self.next_proposal += 1;
-            self.proposals.push_back(Proposal { number, command, request_id });
+            self.proposals.push_back(Proposal { number, command, request_id, expires_at: None });
         } else {
             self.tell(request_id, Err(CatalogError::NoLeader), ShardId(0), outputs);
         }

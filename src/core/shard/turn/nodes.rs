@@ -67,6 +67,7 @@ impl Shard {
             if self.apis.admin_requests.has_deletions() {
                 self.admin(now).poll_deletions();
             }
+            self.cluster.control.expire_proposals(now.time, &self.cluster.view, &mut self.outputs);
             let is_open = |request| self.apis.admin_requests.is_open(request);
             self.cluster.control.repeat_lost(
                 is_open,

@@ -321,7 +321,8 @@ fn uninformed_holder(
 fn not_deleted(node: NodeId) -> String {
     format!(
         "The topic isn't deleted, since node {node} is silent and may still take its records: \
-         bring that node back, or give it up with 'hutong cluster remove {node} --delete-topics'."
+         bring that node back, or stop it for good and give the topic's name to \
+         'hutong cluster remove {node} --delete-topics'."
     )
 }
 
