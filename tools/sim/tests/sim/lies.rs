@@ -64,7 +64,7 @@ mod cluster {
     #[test]
     #[ignore = "takes long"]
     fn skipping_the_truncation() {
-        breaks(large_journals(3), Lie::SkipsTruncation, 2, "doesn't hold Written");
+        breaks(large_journals(3), Lie::SkipsTruncation, 7, "doesn't hold Written");
     }
 
     #[test]
@@ -100,7 +100,7 @@ mod membership {
     #[test]
     #[ignore = "takes long"]
     fn taking_the_planned_holders_for_the_replicas() {
-        breaks(large_journals(3), Lie::ListsPlannedHolders, 1, "is a voter");
+        breaks(large_journals(3), Lie::ListsPlannedHolders, 2, "is a voter");
     }
 
     #[test]
@@ -134,7 +134,7 @@ mod groups {
     #[test]
     #[ignore = "takes long"]
     fn never_telling_a_member_to_join_again() {
-        breaks(large_journals(3), Lie::SaysAllIsWell, 3, "belongs to");
+        breaks(large_journals(3), Lie::SaysAllIsWell, 18, "belongs to");
     }
 }
 
