@@ -1,4 +1,4 @@
-//! Queries about a shard's loads, cache, ACLs and damaged entries, for the node and the simulator.
+//! Queries about a shard's loads, cache, ACLs and damage, for the node and the simulator.
 
 use crate::metadata::layout::loads::Loads;
 use crate::shard::Shard;
@@ -39,5 +39,11 @@ impl Shard {
     /// running node has intact.
     pub fn damaged_everywhere(&self, group: RaftGroupId) -> Vec<JournalPlace> {
         self.storage.repairs.damaged_everywhere(&self.groups, group)
+    }
+
+    /// Whether the report of a job on a group's dense files isn't fully processed yet. The manifest
+    /// may then lack the damage that the job has found.
+    pub fn has_job_reports(&self, group: RaftGroupId) -> bool {
+        self.storage.has_job_reports(group)
     }
 }

@@ -85,6 +85,11 @@ impl Storage {
         self.settling.get(&group).is_none_or(|scheduler| scheduler.is_quiet())
     }
 
+    /// Whether the report of a job on a group's dense files isn't fully processed yet.
+    pub fn has_job_reports(&self, group: RaftGroupId) -> bool {
+        self.settling.get(&group).is_some_and(Scheduler::has_reports)
+    }
+
     /// Forgets a group that this shard no longer holds.
     pub fn forget(&mut self, group: RaftGroupId) {
         self.repairs.forget(group);

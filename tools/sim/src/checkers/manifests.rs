@@ -27,8 +27,10 @@ impl Checker<'_> {
     ) -> Result<(), String> {
         let host = &mut self.hosts[node];
         // The check of a damaged group reads all its blocks, which is too much for each turn.
-        let is_idle = |group: &_| !host.work.values().any(|work| work.may_report_damage(*group));
-        host.unchecked.extend(host.intact_but_busy.extract_if(.., is_idle));
+        let mut waiting = std::mem::take(&mut host.intact_but_busy);
+        host.intact_but_busy =
+            waiting.extract_if(.., |group| host.may_learn_of_damage(*group)).collect();
+        host.unchecked.extend(waiting);
         let Some(process) = host.node.as_ref().filter(|_| !host.unchecked.is_empty()) else {
             return Ok(());
         };
@@ -68,10 +70,7 @@ impl Checker<'_> {
             }
         }
         if was_damaged && is_whole {
-            // A kept segment's damaged block enters the manifest in a later time slice, perhaps
-            // long after its job has ended.
-            let is_keeping = group.log.settled.is_keeping;
-            if is_keeping || host.work.values().any(|work| work.may_report_damage(id)) {
+            if host.may_learn_of_damage(id) {
                 self.hosts[node].intact_but_busy.insert(id);
                 return Ok(());
             }

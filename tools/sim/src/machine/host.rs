@@ -218,6 +218,13 @@ impl Host {
         node.shards[usize::from(node.shard_of(group))].shard.groups().get(group)
     }
 
+    /// Whether a group's manifest may yet learn of damage from work that has already begun. A shard
+    /// processes the reports of jobs in time slices, so that can be many turns after a job's end.
+    pub fn may_learn_of_damage(&self, group: RaftGroupId) -> bool {
+        self.work.values().any(|work| work.may_report_damage(group))
+            || self.running().any(|running| running.shard.has_job_reports(group))
+    }
+
     /// The group and key of a partition according to a shard's own catalog.
     pub fn placement_at(&self, shard: u16, partition: &PartitionId) -> Option<PartitionPlacement> {
         let running = self.running().nth(shard.into())?;
@@ -261,7 +268,7 @@ impl Work {
     }
 
     /// Whether this may tell the shard that a block of that group is damaged.
-    pub fn may_report_damage(&self, group: RaftGroupId) -> bool {
+    fn may_report_damage(&self, group: RaftGroupId) -> bool {
         match self {
             Work::Job(job) => job.group == group,
             Work::Report(report) => report.group == group,

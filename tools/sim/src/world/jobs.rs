@@ -169,6 +169,10 @@ impl World {
         let is_rotten =
             host.rotten.iter().any(|(group, at)| *group == job.group && kept == Some(segment(at)));
         if has_failed && host.node.is_some() {
+            self.trace.event(self.now, &[75, node as u64, u64::from(job.group.0)], || {
+                let job_slot = job.job_slot();
+                format!("node {node} group {}: the disk fails in a {job_slot:?} job", job.group)
+            });
             self.checker().hurt(node, job.group);
         }
         for name in finished {

@@ -79,6 +79,11 @@ impl Scheduler {
         self.job_slots.is_idle()
     }
 
+    /// Whether the report of a job isn't fully processed yet.
+    pub fn has_reports(&self) -> bool {
+        !self.reports.is_empty()
+    }
+
     /// Whether [`Scheduler::step`] has something to do.
     pub fn has_time_slices(&self) -> bool {
         self.wants_planning || self.planning.is_some() || !self.reports.is_empty()
