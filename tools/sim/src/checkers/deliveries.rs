@@ -11,6 +11,10 @@
 //! A partition forgets a producer after `producer.id.expiration.ms`. So a batch that has been open
 //! for that long may be stored again, or late, and may find that its numbers no longer fit.
 //!
+//! Java's producer repeats a batch in doubt even after a later one has succeeded, and never repeats
+//! that later one. A partition that doesn't know the producer stores the repeated batch anew, and
+//! then sees a gap. Java's producer has left that gap itself, and goes on in a new epoch.
+//!
 //! The producers know topics by name, so a batch counts as stored in any topic that has had the
 //! name. The answers are collected, and compared with the `ledger` at the end of a run.
 
@@ -42,6 +46,9 @@ struct Batch {
     passed_at: Option<u64>,
     /// When it got OUT_OF_ORDER_SEQUENCE_NUMBER although its producer had done nothing wrong.
     refused_at: Option<u64>,
+    /// The batch that its producer had delivered last before that refusal, if a later one had been
+    /// delivered before it.
+    straggler: Option<usize>,
 }
 
 /// What tells a batch from all others: its numbers, and the checksum of its first value.
@@ -83,6 +90,7 @@ impl Deliveries {
             successes: Vec::new(),
             passed_at: None,
             refused_at: None,
+            straggler: None,
         });
         self.batches.len() - 1
     }
@@ -119,9 +127,14 @@ impl Deliveries {
         self.batches[batch].passed_at.get_or_insert(now);
     }
 
-    /// A batch has got OUT_OF_ORDER_SEQUENCE_NUMBER, and its producer has given no cause.
-    pub fn refused_without_cause(&mut self, batch: usize, now: u64) {
-        self.batches[batch].refused_at.get_or_insert(now);
+    /// A batch has got OUT_OF_ORDER_SEQUENCE_NUMBER, and its producer has given no cause that it
+    /// knows of. `straggler` is its last delivered batch, if that was delivered after a later one.
+    pub fn refused_without_cause(&mut self, batch: usize, straggler: Option<usize>, now: u64) {
+        let batch = &mut self.batches[batch];
+        if batch.refused_at.is_none() {
+            batch.refused_at = Some(now);
+            batch.straggler = straggler;
+        }
     }
 }
 
@@ -132,11 +145,17 @@ impl Checker<'_> {
     /// The first batch that breaks each rule.
     pub fn check_deliveries(&self) -> Result<(), String> {
         let all_stored = self.stored_batches();
+        let places_of =
+            |batch: &Batch| all_stored.get(&batch.identity).map_or(&[][..], Vec::as_slice);
         let mut broken = BTreeMap::new();
         let mut last_acknowledged = BTreeMap::new();
         for batch in &self.checks.deliveries.batches {
-            let stored = all_stored.get(&batch.identity).map_or(&[][..], Vec::as_slice);
-            let mut rules = self.rules_broken_by(batch, stored);
+            let stored = places_of(batch);
+            // A straggler that was only recognised as a duplicate leaves no gap.
+            let follows_gap = batch.straggler.is_some_and(|straggler| {
+                places_of(&self.checks.deliveries.batches[straggler]).len() > 1
+            });
+            let mut rules = self.rules_broken_by(batch, stored, follows_gap);
             for place in stored.iter().filter(|place| batch.is_acknowledged_at(place)) {
                 let key = (batch.identity.producer_id, place.partition);
                 if let Some((earlier, its_place)) = last_acknowledged.insert(key, (batch, place))
@@ -156,7 +175,12 @@ impl Checker<'_> {
         }
     }
 
-    fn rules_broken_by(&self, batch: &Batch, stored: &[Stored]) -> Vec<&'static str> {
+    fn rules_broken_by(
+        &self,
+        batch: &Batch,
+        stored: &[Stored],
+        follows_gap: bool,
+    ) -> Vec<&'static str> {
         let first_written_at = stored.iter().map(|place| place.written_at).min();
         let is_passed_over =
             batch.passed_at.is_some_and(|at| first_written_at.is_none_or(|written| written > at));
@@ -178,7 +202,8 @@ impl Checker<'_> {
             };
             stored.iter().any(is_before) && !self.may_be_forgotten(batch, later.written_at)
         });
-        let is_refused = batch.refused_at.is_some_and(|at| !self.may_be_forgotten(batch, at));
+        let is_refused =
+            !follows_gap && batch.refused_at.is_some_and(|at| !self.may_be_forgotten(batch, at));
         let rules = [
             (is_passed_over, "a refused batch is passed over"),
             (is_denied, "a batch is stored although it was answered 'not written'"),

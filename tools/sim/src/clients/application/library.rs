@@ -39,6 +39,11 @@ impl Library {
         self == Library::Librdkafka
     }
 
+    /// Whether it ignores a success while an earlier batch is open, and sends both batches again.
+    pub fn finishes_in_order(self) -> bool {
+        self == Library::FranzGo
+    }
+
     /// Whether it sends to a new leader while earlier batches are in flight to the old one.
     pub fn sends_to_two_leaders(self) -> bool {
         self == Library::Java

@@ -33,6 +33,8 @@ pub struct Queue {
     has_failed: bool,
     /// Whether the library has reused, in this epoch, the numbers of a batch that may be stored.
     has_reused_numbers: bool,
+    /// The last delivered batch of this epoch, if a later one was delivered before it.
+    straggler: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -49,6 +51,8 @@ struct Held {
     later: usize,
     /// Whether its last attempt left while an earlier batch was in flight to another shard.
     overtakes: bool,
+    /// Whether a later batch is delivered, and so won't be sent again.
+    is_straggler: bool,
 }
 
 impl Queue {
@@ -65,6 +69,7 @@ impl Queue {
             is_recovering: true,
             has_failed: false,
             has_reused_numbers: false,
+            straggler: None,
         }
     }
 
@@ -120,6 +125,7 @@ impl Queue {
             is_in_flight: false,
             later: 0,
             overtakes: false,
+            is_straggler: false,
         });
     }
 
@@ -151,6 +157,7 @@ impl Queue {
         self.next.base_sequence = 0;
         self.has_failed = false;
         self.has_reused_numbers = false;
+        self.straggler = None;
     }
 
     /// Takes the next batch that may be sent over this connection now. `topic_id` is the id that
@@ -213,6 +220,7 @@ impl Queue {
         world.checks.deliveries.answered(outcome, meaning, sent_at);
         let at = at.expect("a batch is held while it is in flight");
         match meaning {
+            Meaning::Written if at > 0 && self.library.finishes_in_order() => self.pass(world, at),
             Meaning::Written if !is_repeated => return self.delivered(world, at),
             Meaning::Written | Meaning::InDoubt | Meaning::NotWritten => {}
             Meaning::OutOfOrder => self.out_of_order(world, at),
@@ -222,19 +230,26 @@ impl Queue {
     }
 
     fn delivered(&mut self, world: &mut World, at: usize) {
-        self.held.remove(at);
+        let held = self.held.remove(at).expect("it was found there");
+        self.straggler = held.is_straggler.then_some(held.attempt.batch);
+        self.held.range_mut(..at).for_each(|earlier| earlier.is_straggler = true);
         self.is_recovering = false;
         world.report.deliveries.delivered += 1;
+        self.pass(world, at);
+        if self.library.infers_delivery() && !self.has_failed {
+            world.report.deliveries.inferred += at as u64;
+            self.held.drain(..at);
+        }
+    }
+
+    /// A later batch has succeeded, so the `count` oldest batches must be stored already.
+    fn pass(&self, world: &mut World, count: usize) {
         // After a failure for good, the earlier batches aren't sent again.
         if self.has_failed {
             return;
         }
-        for earlier in self.held.range(..at) {
+        for earlier in self.held.range(..count) {
             world.checks.deliveries.passed(earlier.attempt.batch, world.now);
-        }
-        if self.library.infers_delivery() {
-            world.report.deliveries.inferred += at as u64;
-            self.held.drain(..at);
         }
     }
 
@@ -243,9 +258,49 @@ impl Queue {
     fn out_of_order(&mut self, world: &mut World, at: usize) {
         let has_cause = self.has_failed || self.has_reused_numbers || self.held[at].overtakes;
         if !has_cause {
-            world.checks.deliveries.refused_without_cause(self.held[at].attempt.batch, world.now);
+            let batch = self.held[at].attempt.batch;
+            world.checks.deliveries.refused_without_cause(batch, self.straggler, world.now);
         }
         world.report.deliveries.out_of_order += 1;
         self.has_failed |= at == 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::Options;
+    use hutong_protocol::kafka::error_code::ErrorCode;
+
+    fn answer(queue: &mut Queue, world: &mut World, at: usize, code: ErrorCode) {
+        let attempt = queue.held[at].attempt;
+        let outcome =
+            Outcome { attempt, code, offset: 0, append_time: -1, may_be_unreadable: false };
+        queue.told(world, &outcome, 0, false);
+    }
+
+    /// A queue whose first batch is in doubt, and whose second one has succeeded.
+    fn with_doubt_before_success(library: Library, world: &mut World) -> Queue {
+        let mut queue = Queue::new(library, 0, 7);
+        for sequence in 0..2 {
+            queue.push(world, "t", RecordId { producer: 1, sequence }, 1);
+        }
+        answer(&mut queue, world, 0, ErrorCode::REQUEST_TIMED_OUT);
+        answer(&mut queue, world, 1, ErrorCode::NONE);
+        queue
+    }
+
+    #[test]
+    fn only_java_repeats_a_batch_without_the_later_one_that_has_succeeded() {
+        let world = &mut World::new(&Options::new(1, 3));
+        assert!(with_doubt_before_success(Library::Librdkafka, world).is_empty());
+        for (library, open, has_straggler) in
+            [(Library::FranzGo, 2, false), (Library::Java, 1, true)]
+        {
+            let mut queue = with_doubt_before_success(library, world);
+            assert_eq!(queue.held.len(), open);
+            answer(&mut queue, world, 0, ErrorCode::NONE);
+            assert_eq!(queue.straggler.is_some(), has_straggler);
+        }
     }
 }
