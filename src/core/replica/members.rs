@@ -206,8 +206,19 @@ impl Replica {
         &self.members
     }
 
-    /// A change of members was applied. A change that is already known has no effect.
+    /// Whether this leader may give a learner a vote. The learner must have nearly all entries,
+    /// including the one that added it.
+    ///
+    /// A node that was removed just before has nearly all entries, too. But it may be about to
+    /// delete them, and the group might then need its vote to send it a snapshot. Such a node takes
+    /// no more entries, so it never has the one that added it again.
+    pub(crate) fn may_promote(&self, learner: NodeId) -> bool {
+        self.has_all(learner) && self.matched(learner) >= self.members_changed_by
+    }
+
+    /// A change of members was applied. A change that is already known has no effect on Raft.
     pub(crate) fn change_members(&mut self, members: &Members) {
+        self.members_changed_by = self.committed_index();
         if members.version <= self.members.version {
             return;
         }

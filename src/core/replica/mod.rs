@@ -124,6 +124,8 @@ pub struct Replica {
     drawn_for: u64,
     election_ticks: usize,
     members: Members,
+    /// An index that isn't below that of the last applied change of members.
+    members_changed_by: LogIndex,
     /// Whether this replica is the only voter.
     alone: bool,
     /// For how many more ticks this replica gives no vote. This applies after a restart. Entries
@@ -221,6 +223,7 @@ impl Replica {
             drawn_for: u64::MAX,
             election_ticks: ELECTION_TICKS,
             members: start.members,
+            members_changed_by: applied,
             alone,
             silent: if is_new { 0 } else { SILENT_TICKS },
             aside: if is_new { 0 } else { ASIDE_TICKS },

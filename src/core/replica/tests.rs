@@ -183,6 +183,31 @@ fn who_has_all_entries_is_known_at_every_moment() {
 }
 
 #[test]
+fn a_learner_is_only_promoted_once_it_has_the_entry_that_added_it() {
+    let mut leader = leader();
+    leader.on_vote_written();
+    leader.propose(LogIndex(2), entry(2), false);
+    work(&mut leader);
+    leader.on_flushed(entry(2).end());
+    work(&mut leader);
+    assert_eq!(leader.committed().0, LogIndex(2));
+    let learner = NodeId(1);
+    leader.change_members(&start().members.after(members::Step::AddLearner(learner)));
+    for (index, may_promote) in [(1, false), (2, true)] {
+        let message = Message {
+            msg_type: MessageType::MsgAppendResponse,
+            from: raft_id(learner),
+            term: leader.term().0,
+            index,
+            ..Message::default()
+        };
+        leader.step(Incoming { places: Vec::new(), message }).unwrap();
+        assert!(leader.has_all(learner));
+        assert_eq!(leader.may_promote(learner), may_promote, "with entry {index}");
+    }
+}
+
+#[test]
 fn a_leader_that_hears_of_a_later_term_from_a_member_leads_no_longer() {
     let (mut leader, _) = led_by_the_first();
     let later = Term(leader.term().0 + 5);

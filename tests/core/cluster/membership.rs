@@ -269,6 +269,48 @@ fn a_cancelled_removal_leaves_the_node_what_it_still_has() {
     assert_eq!(cluster.try_to_create_topic(LEAVER, "new", 1), Some(ErrorCode::NONE));
 }
 
+/// With a vote, the empty replica could be needed for the majority that it needs for a snapshot.
+#[test]
+fn a_node_that_is_added_again_gets_no_vote_while_it_deletes_its_replica() {
+    let mut cluster = Cluster::start(4);
+    // The deletion waits for this write.
+    cluster.hang(LEAVER, |output| matches!(output, Output::WriteCheckpoint { .. }));
+    begin_removal(&mut cluster);
+    cluster.run_ms(3000);
+    assert_eq!(cluster.members(), (vec![0, 1, 2], vec![]));
+    assert_eq!(cluster.groups_of(LEAVER), 1);
+    cluster.change(0, Change::CancelRemoval { node: NODE }).expect("it stays");
+    cluster.run_ms(3000);
+    assert_eq!(cluster.members(), (vec![0, 1, 2], vec![3]));
+
+    cluster.hang(LEAVER, |_| false);
+    cluster.run_ms(10_000);
+    cluster.assert_said(LEAVER, "was deleted here");
+    assert_eq!(cluster.members(), (vec![0, 1, 2, 3], vec![]));
+}
+
+/// A shard that has skipped a layout can't tell that by itself. If it leads group 0, it would never
+/// let a leaving node go.
+#[test]
+fn the_other_shards_are_told_that_a_new_layout_leaves_the_members_of_a_group_alone() {
+    let mut cluster = Cluster::start(3);
+    cluster.kill(2);
+    cluster.reconfigure(2, |config| config.shards = 2);
+    // The rig runs only shard 0 of the node.
+    cluster.hang(2, |output| matches!(output, Output::SendShard { .. }));
+    cluster.restart(2);
+    cluster.run_ms(3000);
+    cluster.change(0, Change::Drain { node: NodeId(1), drains: true }).expect("it is drained");
+    cluster.run_ms(1000);
+    let epochs = cluster.take_hanging(2).into_iter().filter_map(|output| match output {
+        Output::SendShard { message: ShardMessage::Members { group, told }, .. } => {
+            (group == CATALOG_GROUP).then_some(told.epoch)
+        }
+        _ => None,
+    });
+    assert_eq!(epochs.max(), Some(cluster.catalog().layout().epoch));
+}
+
 #[test]
 fn a_removal_that_does_not_fit_on_the_other_disks_is_refused() {
     let (mut cluster, _) = with_only_copy();

@@ -109,10 +109,15 @@ pub(crate) struct Holding<'a> {
 impl Holding<'_> {
     /// Connects to the nodes of a new layout, and makes the groups that it gives to this shard.
     pub(crate) fn follow(&mut self, layout: &Layout, now: Time) {
-        self.cluster.follow(layout);
+        let carried_over = self.cluster.follow(layout);
         self.check_for_leavers();
         let shard = self.cluster.shard();
         let own = groups_of_shard(layout, shard, self.config.shards);
+        // Another shard may have skipped a layout, or have heard of these members too late to carry
+        // them over. It never asks about this shard's groups, so it must be told.
+        for group in carried_over.into_iter().filter(|group| own.contains(group)) {
+            self.cluster.tell_shards_of_members(group, self.outputs);
+        }
         self.peers.follow(layout, self.cluster.addresses(), own.clone(), now);
         if self.control.has_catalog() {
             self.peers.follow_founding(self.config, &self.control.catalog);
@@ -259,7 +264,7 @@ impl Holding<'_> {
             if wanted.is_empty() || group.log.changes_members() || group.log.changes_layout() {
                 continue;
             }
-            let has_all = |node| peers.reaches(node) && group.log.replica.has_all(node);
+            let has_all = |node| peers.reaches(node) && group.log.replica.may_promote(node);
             if let Some(step) = members.step_towards(wanted, node, has_all) {
                 // A voter isn't removed while another voter needs a snapshot. The remaining voters
                 // might be unable to elect a leader that sends it.

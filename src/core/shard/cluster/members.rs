@@ -8,13 +8,13 @@
 //!
 //! That confirmation only counts if the node's own layout doesn't assign the group to it, and the
 //! leader's layout isn't newer. The leader must also be current: its term isn't below that of the
-//! node's last entry, and its members aren't older than those that the node has applied.
+//! node's last entry, and its members aren't older than those that the node has applied. In the
+//! term of that entry, they must not be older than any in the node's journal.
 
 use std::collections::BTreeSet;
 
 use crate::metadata::Layout;
 use crate::shard::boundary::gossip::MembersTold;
-use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::layout::{Holding, groups_of_shard};
 use crate::shard::peers::wire;
@@ -41,8 +41,7 @@ impl Holding<'_> {
 
     fn spread_members(&mut self, group: RaftGroupId, told: &MembersTold) {
         if self.cluster.learn_members(group, told) {
-            let message = ShardMessage::Members { group, told: told.clone() };
-            self.cluster.tell_shards(&message, self.outputs);
+            self.cluster.tell_shards_of_members(group, self.outputs);
         }
     }
 
@@ -127,8 +126,13 @@ impl Holding<'_> {
         }
         let Some(layout) = self.control.layout() else { return };
         let Some(held) = self.groups.get_mut(group) else { return };
-        let version = held.log.replica.group_members().version;
         let term = held.reach().last.term;
+        // A change that isn't applied here may have added this node again, and the leader relies on
+        // the acknowledgement of that entry. Only a leader of a later term may have dropped it.
+        let version = match told.term == term {
+            true => held.log.newest_members().version,
+            false => held.log.replica.group_members().version,
+        };
         if is_out(node, group, told, version, term, layout)
             && self.hosted_groups.leaving.insert(group)
         {
@@ -138,8 +142,8 @@ impl Holding<'_> {
 }
 
 /// Whether this node was removed from a group, according to the leader's report `told`. The other
-/// arguments describe this node: `version` is that of the member list it has applied, `term` that
-/// of its last entry, and `layout` the layout that it follows.
+/// arguments describe this node: `version` is that of the newest member list that it must go by,
+/// `term` that of its last entry, and `layout` the layout that it follows.
 fn is_out(
     node: NodeId,
     group: RaftGroupId,

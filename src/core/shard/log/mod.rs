@@ -45,7 +45,7 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::journal::{EntryStamp, Journal, JournalOutput};
 use crate::metadata::Command;
 use crate::replica::vote::VoteFile;
-use crate::replica::{Descriptor, Replica};
+use crate::replica::{Descriptor, Members, Replica};
 use crate::shard::boundary::output::Output;
 use crate::shard::counters::GroupMetrics;
 use crate::shard::log::checkpoint::CheckpointState;
@@ -238,6 +238,15 @@ impl Log {
         self.unapplied_items()
             .chain(&self.control)
             .any(|item| matches!(item, ControlItem::Members(_)))
+    }
+
+    /// The last list of members in the journal, even if it isn't applied yet.
+    pub(crate) fn newest_members(&self) -> &Members {
+        let unapplied = self.unapplied_items().filter_map(|item| match item {
+            ControlItem::Members(next) => Some(next),
+            _ => None,
+        });
+        unapplied.last().unwrap_or(self.replica.group_members())
     }
 
     /// Whether a node is a member, or becomes one by a change that isn't applied yet.

@@ -8,9 +8,13 @@
 //! A node that starts while a group has no leader asks the other nodes what they remember of the
 //! group. Such an answer has term 0. It may be out of date, so it is only used to inform clients.
 
+use std::collections::VecDeque;
+
 use crate::metadata::layout::Layout;
 use crate::replica::Members;
 use crate::shard::boundary::gossip::MembersTold;
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::output::Output;
 use crate::shard::cluster::view::ClusterView;
 use crate::shard::log::Log;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
@@ -86,21 +90,36 @@ impl ClusterView {
         is_new
     }
 
+    /// Tells the other shards what this one knows of a group's members.
+    pub(crate) fn tell_shards_of_members(
+        &self,
+        group: RaftGroupId,
+        outputs: &mut VecDeque<Output>,
+    ) {
+        if let Some(told) = self.told_members.get(&group) {
+            self.tell_shards(&ShardMessage::Members { group, told: told.clone() }, outputs);
+        }
+    }
+
     /// If a group's members match the layout, and the directly following layout `next` doesn't
     /// change them, marks them as valid for `next`, too. Otherwise a group without a leader would
-    /// block the removal of a node that isn't even its member.
-    pub(super) fn carry_members_over(&mut self, next: &Layout) {
+    /// block the removal of a node that isn't even its member. Returns the groups that it marks.
+    pub(super) fn carry_members_over(&mut self, next: &Layout) -> Vec<RaftGroupId> {
+        let mut carried_over = Vec::new();
         if next.epoch != self.epoch + 1 {
-            return;
+            return carried_over;
         }
         for group in next.group_ids() {
             if self.is_in_place(group)
                 && let Some(told) = self.told_members.get_mut(&group)
                 && told.members.are(next.holders(group))
+                && told.epoch < next.epoch
             {
-                told.epoch = told.epoch.max(next.epoch);
+                told.epoch = next.epoch;
+                carried_over.push(group);
             }
         }
+        carried_over
     }
 
     /// The nodes that group 0 should have as voters now. A node can't serve without the catalog, so

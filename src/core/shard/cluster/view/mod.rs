@@ -121,9 +121,9 @@ impl ClusterView {
         self.reaches_majority = up > self.members.len() / 2;
     }
 
-    /// Follows a new layout.
-    pub fn follow(&mut self, layout: &Layout) {
-        self.carry_members_over(layout);
+    /// Follows a new layout. Returns the groups whose known members were carried over to it.
+    pub fn follow(&mut self, layout: &Layout) -> Vec<RaftGroupId> {
+        let carried_over = self.carry_members_over(layout);
         self.epoch = layout.epoch;
         self.members = layout.nodes.keys().copied().collect();
         for (id, node) in &layout.nodes {
@@ -161,6 +161,7 @@ impl ClusterView {
         let shards = layout.nodes.iter().map(|(id, node)| (*id, node.shards));
         self.last_shards = shards.filter(|(_, shards)| *shards > 0).collect();
         self.count_reached();
+        carried_over
     }
 
     /// Whether any node has a rack.
