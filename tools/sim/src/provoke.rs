@@ -47,6 +47,10 @@ impl Plan {
             Lie::ForgetsVoter | Lie::TakesCatalogFromLeaver => {
                 (self.groups, self.topics, self.restart) = (3, 4, SECOND);
                 (self.spares, self.change_every) = (2, SECOND);
+                if lie == Lie::TakesCatalogFromLeaver {
+                    // A partition may refuse records for a long time before that counts.
+                    self.faults_for = 100 * SECOND;
+                }
             }
             // This bug needs partitions on another shard than the first.
             Lie::DropsTrashedPartitions => (self.shards, self.groups, self.topics) = (2, 2, 3),

@@ -1,9 +1,10 @@
 //! Removals that last: the copies of a leaving node's groups take tens of seconds, and the node is
 //! restarted at any stage.
 
-use crate::base::{Event, Fault, MS, SECOND, ShardAddress};
+use crate::base::{Event, Fault, Lie, MS, SECOND, ShardAddress};
 use crate::run::Run;
 use hutong_core::shard::output::Output;
+use hutong_protocol::model::ids::CATALOG_GROUP;
 
 /// How often the stage of a removal is looked at.
 const PERIOD: u64 = 20 * MS;
@@ -36,7 +37,16 @@ impl Run {
             return Some(output);
         }
         let is_removal = !world.leaving_nodes().is_empty();
-        if !is_removal || !world.random.chance(40) {
+        let percent = match &output {
+            // This bug only shows while a node has handed over all but its only replicas, and
+            // the first shard runs none of those.
+            Output::CreateGroup { group, .. } if world.lie == Lie::TakesCatalogFromLeaver => {
+                let is_single = world.layout().holders(*group).len() == 1;
+                if is_single && place.shard > 0 { 100 } else { 0 }
+            }
+            _ => 40,
+        };
+        if !is_removal || !world.random.chance(percent) {
             return Some(output);
         }
         let until = last.min(world.now + world.random.between(25, 45) * SECOND);
@@ -59,6 +69,9 @@ impl Run {
                 world.carry_to_disk(held.place, held.output)?;
             }
         }
+        if world.lie == Lie::TakesCatalogFromLeaver {
+            return self.restart_leaver_without_catalog();
+        }
         if !is_new_stage || leaving.is_empty() || !world.random.chance(25) {
             return Ok(());
         }
@@ -68,5 +81,18 @@ impl Run {
             return Ok(());
         }
         self.crash(node)
+    }
+
+    /// Restarts a leaving node that has deleted the catalog, and still serves other groups. No
+    /// other node is restarted, since each restart puts off the deadline for taking records.
+    fn restart_leaver_without_catalog(&mut self) -> Result<(), String> {
+        let mut leaving = self.world.leaving_nodes().into_iter().map(|node| node.0 as usize);
+        let found = leaving.find(|node| {
+            let host = &self.world.hosts[*node];
+            host.is_ready()
+                && host.held(CATALOG_GROUP).is_none()
+                && host.replicas().any(|group| group.log.is_serving())
+        });
+        found.map_or(Ok(()), |node| self.crash(node))
     }
 }

@@ -186,8 +186,11 @@ impl World {
             let loads = Loads { pinned: self.pinned_groups(), ..Loads::default() };
             return self.balance(loads).filter(|_| is_due);
         }
-        let is_patient = self.lie == Lie::TakesCatalogFromLeaver;
-        if !leaving.is_empty() && !is_patient && self.random.chance(40) {
+        // This bug needs a long calm, and nodes that come or go would end it.
+        if !leaving.is_empty() && self.lie == Lie::TakesCatalogFromLeaver {
+            return None;
+        }
+        if !leaving.is_empty() && self.random.chance(40) {
             let node = self.random.pick(&leaving);
             return Some(self.impatient_change(node));
         }

@@ -298,7 +298,8 @@ fn new_host(plan: &Plan, node: usize, lie: Lie, random: &mut Random) -> Host {
     if plan.nodes == 1 {
         return Host::new(disk, plan.shards, 0, 1_000_000);
     }
-    let shards = random.between(1, 3) as u16;
+    // This bug only deceives shard 0 about the groups of other shards.
+    let shards = if lie == Lie::TakesCatalogFromLeaver { 3 } else { random.between(1, 3) as u16 };
     let clock_start = random.below(1000 * SECOND);
     let clock_rate = 1_000_000 - plan.drift + random.below(2 * plan.drift + 1);
     let mut host = Host::new(disk, shards, clock_start, clock_rate);
