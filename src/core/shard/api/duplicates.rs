@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use crate::shard::api::fetch::{Found, Read, ReadFor};
 use crate::shard::api::work::ApiWork;
-use crate::shard::log::duplicates::{Duplicate, Fingerprint};
+use crate::shard::log::duplicates::{Comparison, Fingerprint};
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{DUPLICATE_READ_MS, DUPLICATE_READS_MAX, TURN_DECOMPRESSED_BYTES};
@@ -30,13 +30,6 @@ pub(crate) struct DuplicateReads {
     /// that has waited too long.
     reads: BTreeMap<u64, Option<Reading>>,
     next_number: u64,
-}
-
-#[derive(Debug)]
-struct Comparison {
-    duplicate: Box<Duplicate>,
-    /// The answer for a true duplicate, without its append time.
-    stored: Appended,
 }
 
 #[derive(Debug)]
@@ -77,8 +70,8 @@ impl ApiWork<'_> {
             self.produce().answer(comparison.duplicate.answer, outcome);
         }
         // One comparison always begins, so that a turn full of new requests can't starve them.
-        while let Some((duplicate, stored)) = self.apis.produce.duplicates.pop_front() {
-            self.read_stored(Comparison { duplicate, stored }, now);
+        while let Some(comparison) = self.apis.produce.duplicates.pop_front() {
+            self.read_stored(comparison, now);
             if self.apis.produce.decompressed_bytes >= TURN_DECOMPRESSED_BYTES {
                 break;
             }

@@ -20,6 +20,7 @@ use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::{CommandId, ReplyTo};
 use crate::shard::cluster::catalog_partitions::{add_partition, adopt, follow};
 use crate::shard::cluster::changes::Changes;
+use crate::shard::cluster::proposal_queue::{Proposal, ProposalQueue};
 use crate::shard::cluster::repeats::{PROBE, Repeats, Resolution};
 use crate::shard::cluster::view::ClusterView;
 use crate::shard::cluster::view::members::keep_members;
@@ -38,22 +39,6 @@ use hutong_protocol::model::time::Time;
 const RESULTS_KEPT: usize = 4096;
 /// The error on a node that was removed and has dropped group 0. The client must ask another node.
 const NO_CATALOG: CatalogError = CatalogError::NoLeader;
-/// How many proposals of this node may wait for a leader of group 0. Further ones are refused.
-const PROPOSALS_MAX: usize = 16_384;
-/// How long a proposal waits for a leader of group 0. That is enough for a few elections. A node
-/// that was cut off must not send old commands when it is back: their clients have given up, and
-/// the commands would undo the changes that were made since.
-const PROPOSAL_WAIT_MS: u32 = 3000;
-
-/// A catalog command that must be forwarded to the node that leads group 0.
-#[derive(Debug)]
-pub struct Proposal {
-    pub number: u64,
-    pub command: Command,
-    request_id: CommandId,
-    /// It is set at the first tick of Raft's clock that finds the proposal waiting.
-    expires_at: Option<Time>,
-}
 
 /// The waiter on this shard that gets the result of a catalog command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,8 +96,7 @@ pub struct CatalogControl {
     spreading: VecDeque<Spreading>,
     done: VecDeque<CommandDone>,
     /// On shard 0, while another node leads group 0: commands that must be sent to that node.
-    proposals: VecDeque<Proposal>,
-    next_proposal: u64,
+    pub(super) proposals: ProposalQueue,
     /// Commands that were sent, by their proposal numbers.
     proposed: FxHashMap<u64, CommandId>,
     /// Accepted commands that weren't applied here yet, by the catalog version that they lead to.
@@ -158,8 +142,7 @@ impl CatalogControl {
             repeats: Repeats::default(),
             spreading: VecDeque::new(),
             done: VecDeque::new(),
-            proposals: VecDeque::new(),
-            next_proposal: 0,
+            proposals: ProposalQueue::default(),
             proposed: FxHashMap::default(),
             accepted: FxHashMap::default(),
             results: VecDeque::new(),
@@ -234,12 +217,8 @@ impl CatalogControl {
         cluster: &ClusterView,
         outputs: &mut VecDeque<Output>,
     ) {
-        for mut proposal in std::mem::take(&mut self.proposals) {
-            if now < *proposal.expires_at.get_or_insert(now.after_ms(PROPOSAL_WAIT_MS)) {
-                self.proposals.push_back(proposal);
-            } else {
-                self.lost(Some(proposal.request_id), cluster, outputs);
-            }
+        while let Some(proposal) = self.proposals.pop_expired(now) {
+            self.lost(Some(proposal.request_id), cluster, outputs);
         }
     }
 
@@ -309,11 +288,7 @@ impl CatalogControl {
     ) {
         if group.log.replica.is_leader() {
             self.append(command, request_id, group);
-        } else if self.proposals.len() < PROPOSALS_MAX {
-            let number = self.next_proposal;
-            self.next_proposal += 1;
-            self.proposals.push_back(Proposal { number, command, request_id, expires_at: None });
-        } else {
+        } else if !self.proposals.push(command, request_id) {
             self.tell(request_id, Err(CatalogError::NoLeader), ShardId(0), outputs);
         }
     }
@@ -340,24 +315,14 @@ impl CatalogControl {
         }
     }
 
-    /// The next command for the leader of group 0. If it can't be sent, it must be put back.
-    pub(crate) fn poll_proposal(&mut self) -> Option<Proposal> {
-        self.proposals.pop_front()
-    }
-
-    /// Puts back a command that couldn't be sent.
-    pub fn put_back(&mut self, proposal: Proposal) {
-        self.proposals.push_front(proposal);
-    }
-
     /// A command was sent to the leader of group 0.
-    pub fn sent(&mut self, proposal: &Proposal) {
+    pub(super) fn sent(&mut self, proposal: &Proposal) {
         self.proposed.insert(proposal.number, proposal.request_id);
     }
 
     /// This node now leads group 0, so it appends the commands that wait to be sent.
     pub(crate) fn append_proposals(&mut self, group: &mut RaftGroup) {
-        for Proposal { command, request_id, .. } in std::mem::take(&mut self.proposals) {
+        while let Some(Proposal { command, request_id, .. }) = self.proposals.pop() {
             self.append(command, request_id, group);
         }
     }

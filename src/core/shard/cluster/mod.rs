@@ -8,6 +8,7 @@
 //! - `repeats`: finds out whether a change whose leader was lost was committed, and retries it
 //! - `partition_traffic`: finds the busiest partitions of this shard
 //! - `proposals`: sends proposed changes of the catalog to the node that leads group 0
+//! - `proposal_queue`: the changes that wait for that node
 //! - `first_settings`: puts the settings that the node was started with into the catalog
 //! - `gossip`: passes on what this shard learns of leaders, replicas and nodes
 //! - `layout`: creates the Raft groups that this node should hold, and deletes the others
@@ -44,6 +45,7 @@ pub(crate) mod leaders;
 pub(crate) mod level;
 mod members;
 pub(crate) mod partition_traffic;
+mod proposal_queue;
 mod proposals;
 mod repeats;
 pub mod view;

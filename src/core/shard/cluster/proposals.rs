@@ -46,11 +46,11 @@ impl ClusterWork<'_> {
             false => group.log.replica.leader(),
         };
         let Some(leader) = leader.filter(|leader| *leader != self.config.node) else { return };
-        while let Some(proposal) = self.cluster.control.poll_proposal() {
+        while let Some(proposal) = self.cluster.control.proposals.pop() {
             let mut command = Vec::new();
             proposal.command.encode(&mut command);
             if !self.peers.propose(leader, proposal.number, &command) {
-                return self.cluster.control.put_back(proposal);
+                return self.cluster.control.proposals.put_back(proposal);
             }
             self.cluster.control.sent(&proposal);
         }

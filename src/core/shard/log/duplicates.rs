@@ -4,6 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use siphasher::sip::SipHasher13;
 
+use crate::shard::log::outcome::Appended;
 use crate::shard::log::request_queue::ProduceAnswer;
 use hutong_protocol::kafka::unpack::Unpacked;
 use hutong_protocol::limits::DUPLICATE_DECOMPRESSED_BYTES_MAX;
@@ -18,6 +19,14 @@ pub struct Duplicate {
     pub(crate) fingerprint: Option<Fingerprint>,
     pub(crate) deadline: Time,
     pub(crate) answer: ProduceAnswer,
+}
+
+/// A repeated batch whose stored batch is committed, so that the two can be compared.
+#[derive(Debug)]
+pub(crate) struct Comparison {
+    pub(crate) duplicate: Box<Duplicate>,
+    /// The answer for a true duplicate, without its append time.
+    pub(crate) stored: Appended,
 }
 
 /// A hash of a batch's keys and values. It leaves out timestamps and headers, which a client may

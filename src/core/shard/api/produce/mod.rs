@@ -31,7 +31,7 @@ use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::connections::{Connections, Direction};
 use crate::shard::cluster::view::ClusterView;
-use crate::shard::log::duplicates::Duplicate;
+use crate::shard::log::duplicates::Comparison;
 use crate::shard::log::gaps::Gaps;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use crate::shard::log::request_queue::{
@@ -82,7 +82,7 @@ pub struct ProduceState {
     last_topic: u32,
     pub(crate) gaps: Gaps,
     /// The repeated batches whose stored batches are committed, until their comparison begins.
-    pub(crate) duplicates: VecDeque<(Box<Duplicate>, Appended)>,
+    pub(crate) duplicates: VecDeque<Comparison>,
     /// The deletions that mirrors have asked for, which wait until the catalog is known to be
     /// current.
     mirror_trims: Vec<MirrorTrim>,
@@ -542,7 +542,7 @@ impl<'a> Produce<'a> {
                 ProduceOutcome::Appended(stored)
                     if self.state.duplicates.len() < PENDING_RESPONSES_MAX =>
                 {
-                    self.state.duplicates.push_back((duplicate, stored));
+                    self.state.duplicates.push_back(Comparison { duplicate, stored });
                     self.state.has_waiters = true;
                 }
                 ProduceOutcome::Appended(_) => {
