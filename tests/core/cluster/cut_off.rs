@@ -227,6 +227,25 @@ fn two_replicas_hold_a_deletion_up_only_if_both_are_silent() {
 }
 
 #[test]
+fn three_replicas_hold_a_deletion_up_only_if_two_are_silent() {
+    let mut cluster = Cluster::start(5);
+    for name in ["first", "second"] {
+        create_on(&mut cluster, name, &[4, 3, 2]);
+    }
+    cluster.cut_off(4, true);
+    cluster.run_ms(4000);
+    assert_eq!(codes(&cluster.call_within(0, 6, &deletion(&["first"]), 200)), [ErrorCode::NONE]);
+
+    for (node, other) in [3, 4].into_iter().flat_map(|node| (0..3).map(move |it| (node, it))) {
+        cluster.cut_link(node, other, true);
+    }
+    cluster.cut_off(4, false);
+    cluster.run_ms(6000);
+    assert!([3, 4].into_iter().any(|node| takes_record(&mut cluster, node, "second")));
+    assert_timed_out(&delete(&mut cluster, 0, "second"), "isn't deleted");
+}
+
+#[test]
 fn a_deletion_can_insist() {
     let mut cluster = with_single();
     cluster.cut_off(HOLDER, true);

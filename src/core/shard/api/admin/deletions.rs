@@ -1,8 +1,9 @@
 //! Keeps a deletion from being reported as done while a node may still take the topic's records.
 //!
 //! A node that is cut off doesn't hear of a deletion. If it has a partition's only replica, it goes
-//! on acknowledging records, and these are lost. So can two nodes with its only two replicas. The
-//! deletion of such a topic has two waits, which both end at the request's deadline:
+//! on acknowledging records, and these are lost. So can two nodes with its only two replicas, or,
+//! in a cluster of five nodes or more, with two of its three. The deletion of such a topic has two
+//! waits, which both end at the request's deadline:
 //!
 //! 1. The command is held back while those nodes are silent. The topic then stays, so no new one
 //!    can take its name, and the request can be repeated.
@@ -22,12 +23,12 @@ use crate::shard::boundary::gossip::NodeCatalog;
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::cluster::view::ClusterView;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::model::ids::{NodeId, RaftGroupId, TopicId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, TopicId};
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::audit::AuditEvent;
 
-/// The deletion of a topic doesn't wait for Raft groups with this many voters or more. No node that
-/// is cut off alone can commit there, and the deletion must work while one of them is down.
+/// In a Raft group with this many voters or more, no node that is cut off alone can commit. The
+/// deletion must work while one of them is down.
 const SAFE_VOTERS: usize = 3;
 
 /// A node that is out of date serves no client until it has each change of which it has heard. It
@@ -38,7 +39,7 @@ const HEARD_AFTER: Duration = Duration::from_secs(5);
 /// The waiting topics of one DeleteTopics request, by their indexes in the response.
 pub(super) type Deletions = BTreeMap<usize, Deletion>;
 
-/// The deletion of a topic that has partitions with few replicas on other nodes.
+/// The deletion of a topic that has partitions which nodes could serve without knowing of it.
 #[derive(Debug)]
 pub(super) struct Deletion {
     /// The Raft groups of those partitions.
@@ -277,24 +278,37 @@ impl Admin<'_> {
     }
 }
 
-/// The Raft groups of a topic that have few voters, not all of which are this node.
+/// The Raft groups of a topic that have few voters, not all of which are this node. Also those
+/// whose majority could be cut off from the nodes that commit a deletion.
 fn groups_at_risk(cluster: &ClusterView, topic: &Topic) -> Vec<RaftGroupId> {
     let groups = BTreeSet::from_iter(topic.partitions.iter().map(|placement| placement.group));
+    let nodes = cluster.voters(CATALOG_GROUP).len();
     let is_at_risk = |group: &RaftGroupId| {
         let voters = cluster.voters(*group);
-        voters.len() < SAFE_VOTERS && voters.iter().any(|node| *node != cluster.node())
+        let has_few = voters.len() < SAFE_VOTERS;
+        let may_be_apart = majority_of(voters.len()) + majority_of(nodes) <= nodes;
+        (has_few || may_be_apart) && voters.iter().any(|node| *node != cluster.node())
     };
     groups.into_iter().filter(is_at_risk).collect()
 }
 
-/// A node of a group whose voters are all silent, unless one of them has stopped in order. A group
-/// of two commits nothing without both.
+fn majority_of(voters: usize) -> usize {
+    voters / 2 + 1
+}
+
+/// The first of a group's voters that `is_chosen`, if those are enough to commit by themselves.
+fn first_of_majority(voters: &[NodeId], is_chosen: impl Fn(&NodeId) -> bool) -> Option<NodeId> {
+    let chosen = Vec::from_iter(voters.iter().copied().filter(is_chosen));
+    chosen.first().copied().filter(|_| chosen.len() >= majority_of(voters.len()))
+}
+
+/// A node of a group whose silent voters are a majority. Those that have stopped in order don't
+/// count.
 fn silent_holder(cluster: &ClusterView, groups: &[RaftGroupId]) -> Option<NodeId> {
     let may_be_cut_off = |node: &NodeId| {
         cluster.is_silent(*node) && cluster.catalog_of(*node) != NodeCatalog::Stopped
     };
-    let mut voters = groups.iter().map(|group| cluster.voters(*group));
-    voters.find_map(|voters| voters.first().copied().filter(|_| voters.iter().all(may_be_cut_off)))
+    groups.iter().find_map(|group| first_of_majority(&cluster.voters(*group), may_be_cut_off))
 }
 
 /// A node that may still take records for one of the groups. A silent node can't, if the group's
@@ -312,6 +326,9 @@ fn uninformed_holder(
     };
     groups.iter().find_map(|group| {
         let voters = cluster.voters(*group);
+        if voters.len() >= SAFE_VOTERS {
+            return first_of_majority(&voters, |node| !is_informed(node));
+        }
         let is_any_informed = voters.iter().any(is_informed);
         let mut uninformed = voters.into_iter().filter(|node| !is_informed(node));
         uninformed.find(|node| !is_any_informed || !cluster.is_silent(*node))
