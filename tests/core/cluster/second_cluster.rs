@@ -80,6 +80,21 @@ fn a_restored_node_goes_on_beside_nodes_that_know_it_with_another_directory() {
 }
 
 #[test]
+fn restored_nodes_go_on_if_they_meet_an_old_node_before_each_other() {
+    let mut cluster = founded(3, FeatureLevel::NEWEST);
+    cluster.run_ms(3000);
+    [0, 1].into_iter().for_each(|node| cluster.kill(node));
+    for node in [0, 1] {
+        cluster.wipe(node);
+        cluster.reconfigure(node, |config| config.origin = 7);
+        cluster.restart(node);
+        cluster.run_ms(4000);
+        cluster.assert_said(node, "was restored from a backup");
+    }
+    assert!((0..3).all(|node| cluster.runs(node)));
+}
+
+#[test]
 fn a_recovered_node_goes_on_beside_the_nodes_that_it_has_given_up() {
     let mut cluster = founded(1, FeatureLevel::NEWEST);
     add_two_nodes(&mut cluster);

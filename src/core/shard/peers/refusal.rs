@@ -189,6 +189,14 @@ impl Peers {
         }
         let is_there_twice = self.is_there_twice(hello, now);
         if self.directories.get(&node).is_some_and(|known| *known != hello.directory) {
+            // The operator has chosen the backup, so a restored node must not stop for an old one.
+            if hello.origin != 0 && hello.origin != self.hello.origin {
+                let why = format!(
+                    "node {node} was restored from a backup, and node {own} still has the cluster \
+                     from before: stop the nodes of one of the two clusters"
+                );
+                return Some(why.into());
+            }
             let why = match is_there_twice {
                 true => format!(
                     "node {node} runs, and another process with another data directory says that \
