@@ -234,6 +234,7 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
         groups: 1,
         rack: String::new(),
         origin: 0,
+        is_cluster_named: true,
         ages: Default::default(),
         cluster_id: "bench".into(),
         formed: (0..nodes).map(NodeId).collect(),

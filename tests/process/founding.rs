@@ -1,10 +1,10 @@
 //! Tests that nodes of one cluster id become one cluster, whoever starts first.
 
-use crate::broker::{Broker, Scratch, free_ports};
+use crate::broker::{Broker, Scratch, free_ports, serve};
 use crate::console::produce;
 use crate::membership::{changed, newcomer};
 use crate::nodes::Nodes;
-use crate::program::{ask, hutong};
+use crate::program::{Ran, ask, hutong};
 use crate::waiting::{PATIENCE, wait_until};
 
 const WAITS_FOR_OTHERS: &str = "it serves once a majority";
@@ -219,6 +219,18 @@ fn first_node() -> Broker {
     first.restart();
     first.with_topic("orders", 1, &[]);
     first
+}
+
+#[test]
+fn a_node_that_would_found_another_cluster_gets_no_more_nodes() {
+    let lone = Broker::start(1, &[]);
+    let ran = ask(&lone.address(), &format!("cluster add 2@127.0.0.1:{}", free_ports(1)));
+    ran.expect(1, "start it with --cluster-id");
+
+    let Nodes { mut all } = grown_from(first_node());
+    all[0].stop();
+    let ran = Ran::of(serve(&all[0].data_dir(), all[0].port(), 1).args(["--node-id", "1"]));
+    ran.expect(1, "start it with --cluster-id");
 }
 
 #[test]

@@ -34,6 +34,16 @@ pub(super) fn check(
         );
     }
     check_nodes(facts, known, config, path)?;
+    let has_others = known.is_some_and(|known| known.iter().any(|it| it.node != config.node_id));
+    if has_others && config.cluster_id.is_none() {
+        bail!(
+            "the data directory {} belongs to a cluster of several nodes, and with these options \
+             the node would found another one if it lost its disk: start it with --cluster-id {}, \
+             --join and --peers",
+            path.display(),
+            facts.cluster_id
+        );
+    }
     if let Some(groups) = config.groups.filter(|groups| *groups != facts.groups) {
         tracing::warn!(
             "--groups {groups} is not followed: the data directory was made with {} Raft groups",

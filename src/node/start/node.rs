@@ -489,6 +489,7 @@ fn shard_config(
         groups: dir.facts().groups,
         room: config.room,
         cluster_id: dir.facts().cluster_id.clone(),
+        is_cluster_named: config.cluster_id.is_some(),
         formed: dir.facts().formed(),
         nodes,
         elsewhere,

@@ -37,6 +37,9 @@ pub struct ShardConfig {
     pub room: Room,
     /// The cluster's id, as clients see it.
     pub cluster_id: String,
+    /// Whether the node's options name that id. Otherwise it would get another one with an empty
+    /// data directory.
+    pub is_cluster_named: bool,
     /// The nodes that formed the cluster, in ascending order. A single node is a cluster, too.
     pub formed: Vec<NodeId>,
     /// The nodes with known addresses, in ascending order, including this one.
@@ -154,6 +157,7 @@ pub(crate) mod tests {
             endpoints: Endpoints::unnamed("0", 9092),
             rack: String::new(),
             origin: 0,
+            is_cluster_named: true,
             ages: AgeNotes::default(),
             data_directory: "/data".into(),
             segment_bytes: SEGMENT_BYTES_MIN,

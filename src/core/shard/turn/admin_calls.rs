@@ -83,6 +83,13 @@ impl Shard {
                            --peer-certificate, --peer-key and --peer-ca first";
                 Some(Err(why.into()))
             }
+            AdminCall::Change(Change::Add { .. }) if !self.config.is_cluster_named => {
+                Some(Err(format!(
+                    "node {} would found another cluster if it lost its disk: start it with \
+                     --cluster-id {}, --join and --peers first",
+                    self.config.node, self.config.cluster_id
+                )))
+            }
             AdminCall::Change(change) => {
                 self.cluster.control.changes.note(|| format!("ask for a new layout: {change:?}"));
                 self.holding().note_members();

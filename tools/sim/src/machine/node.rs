@@ -129,6 +129,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         endpoints: Endpoints::unnamed(format!("node-{node}"), BASE_PORT),
         rack: plan.rack_of(node).into(),
         origin: 0,
+        is_cluster_named: true,
         ages: Default::default(),
         data_directory: "/sim".into(),
         segment_bytes: plan.segment_bytes,

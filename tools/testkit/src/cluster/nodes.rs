@@ -116,6 +116,7 @@ impl Cluster {
             endpoints: Endpoints::unnamed(node.to_string(), 9092),
             rack: String::new(),
             origin: 0,
+            is_cluster_named: true,
             ages: Default::default(),
             data_directory: "/data".into(),
             segment_bytes: SEGMENT_BYTES,
