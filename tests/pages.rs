@@ -182,6 +182,7 @@ fn a_vote_is_as_drawn() {
     file.truncation = Some(Truncation { position: Position(32), term: Term(33) });
     file.flushed = Position(34);
     let vote = Vote { term: Term(31), voted_for: Some(NodeId(35)) };
+    file.held_by_all = LogIndex(36);
     let (at, slot) = file.next(vote);
     let values = [
         ("sequence", 1),
@@ -191,13 +192,14 @@ fn a_vote_is_as_drawn() {
         ("truncated at", 32),
         ("truncated in", 33),
         ("flushed", 34),
+        ("held by all", 36),
     ];
-    Drawing::find("\"HTV3\"").compare(&slot, &values);
+    Drawing::find("\"HTV4\"").compare(&slot, &values);
     assert_eq!(at, slot.len() as u64, "slot sequence % 2");
     assert_eq!(number_behind("## Vote file, "), VOTE_FILE_BYTES as u64);
     assert_eq!(number_behind("The file has two slots of "), slot.len() as u64);
     // Slots of earlier releases have another magic, and are shorter.
-    for magic in ["HTV2", "HTVT"] {
+    for magic in ["HTV3", "HTV2", "HTVT"] {
         let end = number_behind(&format!("\"{magic}\" checksum of bytes 8..")) as usize;
         let mut old = slot;
         old[0..4].copy_from_slice(magic.as_bytes());
@@ -206,7 +208,8 @@ fn a_vote_is_as_drawn() {
         old[4..8].copy_from_slice(&crc.to_le_bytes());
         let read = VoteFile::decode(&[[0; 4096], old].concat()).expect("it is read");
         assert_eq!(read.vote, vote, "{magic}");
-        assert_eq!(read.truncation, file.truncation.filter(|_| magic == "HTV2"), "{magic}");
+        assert_eq!(read.truncation, file.truncation.filter(|_| magic != "HTVT"), "{magic}");
+        assert_eq!(read.held_by_all, LogIndex(0), "{magic}");
     }
 }
 

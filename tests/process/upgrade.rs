@@ -29,7 +29,7 @@ fn raise_level(bootstrap: &str) {
         let ran = ask(bootstrap, "cluster upgrade");
         let is_late = ran.err.contains("haven't marked their data directories in time");
         if !is_late {
-            ran.expect(0, "the cluster is at level 6 now");
+            ran.expect(0, "the cluster is at level 7 now");
         }
         !is_late
     });
@@ -72,7 +72,7 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
     raise_level(&all);
     for node in &nodes.all {
         let facts = facts(&node.data_dir());
-        assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(3), &Value::from(6)));
+        assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(3), &Value::from(7)));
     }
     wait_for_records(&running, RECORDS);
     for node in &mut nodes.all {
@@ -80,7 +80,7 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
         wait_for_records(&running, RECORDS);
     }
     let said = ask(&all, "cluster status").said();
-    assert!(said.contains("level 6\n") && !said.contains("hutong cluster upgrade"), "{said}");
+    assert!(said.contains("level 7\n") && !said.contains("hutong cluster upgrade"), "{said}");
     finish_whole(running);
 }
 

@@ -12,12 +12,13 @@ use hutong_client::topic::change::{self, NewTopic};
 use hutong_client::topic::metadata;
 use hutong_client::topic::offsets::offsets;
 use hutong_protocol::model::schemas::REGISTRY_MARK;
-use hutong_protocol::model::{MIRROR_SOURCE, letters};
+use hutong_protocol::model::{MIRROR_EPOCH, MIRROR_SOURCE, letters};
 
 /// Whether a setting holds state that a mirror, a restore, a node's first start, a queue or the
 /// schema registry has stored. Such a setting is neither exported nor deleted.
 pub fn is_state(setting: &str) -> bool {
-    [MIRROR_SOURCE, "hutong.retention.hold", "hutong.journals.per.node"].contains(&setting)
+    [MIRROR_SOURCE, MIRROR_EPOCH, "hutong.retention.hold", "hutong.journals.per.node"]
+        .contains(&setting)
         || setting == REGISTRY_MARK
         || [letters::GROUP, letters::SOURCES, letters::OVERRIDES].contains(&setting)
 }

@@ -394,13 +394,13 @@ mod tests {
         assert_eq!(all.next_level(), None);
         all.level = Some(FeatureLevel::FIRST);
         let said = all.next_level().unwrap();
-        assert!(said.starts_with("level 6 is there for all nodes: 'hutong cluster upgr"), "{said}");
+        assert!(said.starts_with("level 7 is there for all nodes: 'hutong cluster upgr"), "{said}");
         all.nodes[1].program = Some(Release { level: FeatureLevel::FLOOR, ..Release::this() });
-        let said = "level 6 waits for release 0.6.0 or a later one on node 2";
+        let said = "level 7 waits for release 0.7.0 or a later one on node 2";
         assert_eq!(all.next_level().unwrap(), said);
         all.nodes[1].program = None;
         all.nodes[1].problem = Some("gone".into());
-        assert_eq!(all.next_level().unwrap(), "level 6 waits: node 2 is not reachable");
+        assert_eq!(all.next_level().unwrap(), "level 7 waits: node 2 is not reachable");
     }
 
     #[test]

@@ -20,7 +20,7 @@ use crate::topic::settings::{equal_to_defaults, own_value};
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
-use hutong_protocol::model::{MIRROR_SOURCE, letters};
+use hutong_protocol::model::{MIRROR_EPOCH, MIRROR_EPOCH_LAG, MIRROR_SOURCE, letters};
 
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 const TIERING: &str = "remote.storage.enable";
@@ -37,6 +37,9 @@ const IN_EFFECT: [&str; 8] = [
     "message.timestamp.type",
     "min.compaction.lag.ms",
 ];
+
+/// The topic settings that describe a copy. A source that is a copy itself has other values.
+const OF_COPY: [&str; 2] = [MIRROR_SOURCE, MIRROR_EPOCH];
 
 /// The result of creating or updating some mirrored topics at the target.
 #[derive(Debug, Default)]
@@ -182,6 +185,14 @@ pub fn inherit_again(pair: &mut Pair, names: &[String]) -> Result<()> {
     Ok(())
 }
 
+/// The value that a copy's [`MIRROR_EPOCH`] should get, unless the `noted` one is near enough. A
+/// promotion needs it to get above the leader epochs that clients have seen in either cluster.
+fn epoch_to_note(topic: &Topic, noted: i32) -> Option<String> {
+    let locations = topic.parts.iter().flat_map(|part| [Some(part.source), part.copy]).flatten();
+    let highest = locations.map(|location| location.epoch).max()?;
+    (highest.saturating_sub(noted) > MIRROR_EPOCH_LAG).then(|| highest.to_string())
+}
+
 fn is_refusal(error: &Error) -> bool {
     code_of(error) == Some(ErrorCode::INVALID_CONFIG)
 }
@@ -222,7 +233,7 @@ impl Followed {
             self.note(topic, name, "Hutong takes 16 MiB, and a larger batch stops its partition");
             return Some(RECORD_BATCH_BYTES_MAX.to_string());
         }
-        (is_own && name != MIRROR_SOURCE).then(|| value.to_owned())
+        (is_own && !OF_COPY.contains(&name)).then(|| value.to_owned())
     }
 
     fn create(
@@ -244,6 +255,7 @@ impl Followed {
             create(target, &new).map(drop)
         };
         let mut wanted = vec![(MIRROR_SOURCE, topic.mark(now_ms(), options))];
+        wanted.extend(epoch_to_note(topic, 0).map(|epoch| (MIRROR_EPOCH, epoch)));
         wanted.extend(
             source
                 .iter()
@@ -264,6 +276,7 @@ impl Followed {
                              upgrade' there",
                         );
                     }
+                    Err(why) if is_refusal(&why) && name == MIRROR_EPOCH => {}
                     Err(why) if is_refusal(&why) => self.note(topic, name, why),
                     _ => taken.push(setting),
                 }
@@ -290,7 +303,13 @@ impl Followed {
                 .context("the target doesn't give it more partitions")?;
             self.has_grown = true;
         }
-        for setting in source.iter().filter(|setting| setting.name.as_str() != MIRROR_SOURCE) {
+        // A target below feature level 7 doesn't know this setting.
+        let noted = value_of(copy, MIRROR_EPOCH).and_then(|noted| noted.parse().ok());
+        if let Some(epoch) = noted.and_then(|noted| epoch_to_note(topic, noted)) {
+            alter(target, Of::Topic(&topic.name), [(MIRROR_EPOCH, Some(epoch.as_str()))])
+                .with_context(|| format!("the target doesn't change its {MIRROR_EPOCH}"))?;
+        }
+        for setting in source.iter().filter(|setting| !OF_COPY.contains(&setting.name.as_str())) {
             let name = setting.name.as_str();
             if copy.binary_search_by(|copied| copied.name.cmp(&setting.name)).is_err() {
                 continue;

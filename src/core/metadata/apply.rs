@@ -103,8 +103,13 @@ impl Catalog {
             }
             Command::AlterTopicConfig { id, changes, replace_all } => {
                 let config = self.checked_config(id, changes, *replace_all)?;
+                let is_copy = self.topic_by_id(id).is_some_and(|topic| topic.config.is_mirror);
+                let is_promoted = is_copy && !config.is_mirror;
+                if is_promoted {
+                    self.promote(id);
+                }
                 self.configure(id, config);
-                Ok(Applied::ConfigAltered { id: *id })
+                Ok(Applied::ConfigAltered { id: *id, is_promoted })
             }
             Command::AlterBrokerConfig { changes, replace_all } => {
                 self.set_broker_config(self.checked_broker_config(changes, *replace_all)?);

@@ -20,7 +20,6 @@ use super::epochs::EpochFloor;
 use super::group_config::GroupConfigs;
 use super::group_counts::GroupCounts;
 use super::layout::Layout;
-use super::legacy;
 use super::mirrored::Mirrored;
 use super::moves::Moves;
 use super::name::collision_form;
@@ -448,15 +447,15 @@ impl Catalog {
         }
     }
 
+    /// The partitions of a live topic, to be changed.
+    pub(super) fn partitions_mut(&mut self, id: &TopicId) -> Option<&mut [PartitionPlacement]> {
+        let topic = self.slots.get_mut(*self.by_id.get(id)? as usize)?.as_mut()?;
+        Some(&mut topic.partitions)
+    }
+
     fn put_config(&mut self, id: &TopicId, config: TopicConfig) {
         let slot = self.by_id.get(id).and_then(|&slot| self.slots.get_mut(slot as usize));
         if let Some(Some(topic)) = slot {
-            if let Some(mark) = topic.config.mirror_source()
-                && !config.is_mirror
-                && legacy::remembers_promotions(self.level)
-            {
-                self.mirrored.promote(&topic.name, mark, self.version);
-            }
             topic.config = config;
         } else if let Some(topic) = self.trash.topic_mut(id) {
             topic.config = config;

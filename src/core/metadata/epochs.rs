@@ -7,7 +7,11 @@
 //! raises it above the epochs of the deleted partitions. One floor serves all names, so no deleted
 //! name has to be remembered. A partition that moves to another group raises the floor in the same
 //! way, and begins at it there. So does one that comes back from the trash.
+//!
+//! Clients also bring epochs from other clusters: from a mirror's source, and from the cluster that
+//! a backup was taken of. A promotion and a restore skip those.
 
+use super::Catalog;
 use super::placement::PartitionPlacement;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
@@ -21,6 +25,12 @@ const TERMS_AHEAD: u32 = 100;
 /// By how many terms a Raft group is assumed to be ahead of the highest known term, if the command
 /// to delete a topic has no term for that group.
 const UNKNOWN_TERMS_AHEAD: u32 = 1000;
+/// How far another cluster's leader epochs may have risen since this one last learned of them. A
+/// move or a deletion there adds `TERMS_AHEAD`.
+const EPOCHS_UNSEEN: u32 = 10_000;
+/// The most of the epoch floor that a restore adds to the terms. Those terms get into the floor
+/// again, so it would otherwise double with each restore.
+const SKIPPED_FLOOR_MAX: u32 = 1_000_000;
 /// The lowest leader epoch of new partitions never rises above this, which leaves room for terms in
 /// an `i32`. It takes about twenty million topics to get there, each created after the last one was
 /// deleted.
@@ -44,6 +54,14 @@ impl PartitionPlacement {
     /// same name gives term 0, which is before all records.
     pub(crate) fn term_of(&self, epoch: i32) -> Option<Term> {
         (epoch >= 0).then(|| Term((epoch - self.epoch_base).max(0) as u64))
+    }
+}
+
+impl Catalog {
+    /// How many terms a cluster must skip that begins anew from this catalog. The original may have
+    /// moved any partition since, or created it again, and so raised its epochs to the floor.
+    pub(crate) fn epochs_to_skip(&self) -> u64 {
+        u64::from(self.epoch_floor.floor.min(SKIPPED_FLOOR_MAX) + EPOCHS_UNSEEN)
     }
 }
 
@@ -81,6 +99,22 @@ impl EpochFloor {
             partition.epoch_base = self.base_in(partition.group);
         }
         first
+    }
+
+    /// A leader epoch above those of a copy's partitions, and above those of its source. `noted` is
+    /// the highest one that a mirror has noted.
+    pub(super) fn first_above(&self, copies: &[PartitionPlacement], noted: u32) -> i32 {
+        let own = copies.iter().map(|partition| {
+            (partition.epoch_base as u32).saturating_add(term_in(&self.terms, partition.group))
+        });
+        // A client can note any number, and must not use up the epochs of all topics.
+        let noted = noted.min(FLOOR_MAX / 2);
+        own.fold(noted, u32::max).saturating_add(EPOCHS_UNSEEN).min(FLOOR_MAX) as i32
+    }
+
+    /// Keeps new partitions from getting leader epochs below this one.
+    pub(super) fn raise_to(&mut self, epoch: i32) {
+        self.floor = self.floor.max(epoch as u32);
     }
 
     /// How far the leader epochs of a new partition in this group must be above the group's terms.

@@ -56,6 +56,7 @@
 //! - `name`: Kafka's rules for topic names
 //! - `access/`: users, ACLs, quotas and their settings: the state, its changes, and their bytes
 //! - `mirrored`: the promoted topics, and which ACLs and quotas were copied
+//! - `promotion`: turns a mirror's copy into a topic of its own
 //! - `extract`: changes the catalog of a backup from which only some topics are read
 //! - `words`: describes commands as text, for the audit log
 
@@ -88,6 +89,7 @@ mod node_options;
 mod origins;
 mod other_names;
 pub mod placement;
+mod promotion;
 pub(crate) mod relief;
 pub(crate) mod resets;
 pub(crate) mod retention_rules;
@@ -199,6 +201,8 @@ pub enum Applied {
     ConfigAltered {
         /// The topic.
         id: TopicId,
+        /// Whether the topic was a mirror's copy until now.
+        is_promoted: bool,
     },
     /// The broker settings of the cluster have changed.
     BrokerConfigAltered,

@@ -26,7 +26,7 @@ use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_protocol::model::{MIRROR_SOURCE, MIRRORED_DEFAULTS};
+use hutong_protocol::model::{MIRROR_EPOCH, MIRROR_SOURCE, MIRRORED_DEFAULTS};
 
 /// The cluster's settings that apply to all topics.
 #[derive(Clone, Copy, Debug)]
@@ -163,6 +163,8 @@ pub struct TopicConfig {
     pub takes_letters: bool,
     /// Whether the topic is a copy of a topic elsewhere, to which only a mirror may write.
     pub is_mirror: bool,
+    /// A leader epoch that a copy or its source has reached, or 0.
+    pub source_epoch: u32,
     pub schemas: SchemaSettings,
     /// Whether a producer's batch may be refused because of `is_mirror` or `schemas`. With this
     /// flag, a produce request to any other topic needs only one test for both.
@@ -200,6 +202,7 @@ impl Default for TopicConfig {
             has_queue_headers: false,
             takes_letters: false,
             is_mirror: false,
+            source_epoch: 0,
             schemas: SchemaSettings::default(),
             is_guarded: false,
             trash_ms: TRASH_MS_DEFAULT,
@@ -290,6 +293,9 @@ impl TopicConfig {
             && changes.iter().all(|(name, _)| name != MIRROR_SOURCE)
         {
             raw.insert(MIRROR_SOURCE.to_owned(), source.clone());
+        }
+        if self.is_mirror && !raw.contains_key(MIRROR_SOURCE) {
+            raw.remove(MIRROR_EPOCH);
         }
         TopicConfig::from_map(&raw, all)
     }
@@ -395,6 +401,7 @@ impl TopicConfig {
             (PRIORITIES, Value::Number(count)) => self.priorities = count as u8,
             (TAKES_LETTERS, Value::Boolean(takes)) => self.takes_letters = takes,
             (MIRROR_SOURCE, Value::Text(source)) => self.is_mirror = !source.is_empty(),
+            (MIRROR_EPOCH, Value::Number(epoch)) => self.source_epoch = epoch as u32,
             (TRASH_MS, Value::Number(ms)) => self.trash_ms = ms,
             (DELETE_ENABLE, Value::Boolean(allows)) => self.is_locked = !allows,
             (name, value) if is_of_schemas(name) => self.schemas.set(name, value),

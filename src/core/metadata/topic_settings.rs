@@ -13,7 +13,7 @@ use crate::metadata::bucket_config::{TIERING_DEFAULTS, TIERING_SETTINGS};
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
 use hutong_protocol::model::letters::{GROUP, OVERRIDES, SOURCES};
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_protocol::model::{MIRROR_SOURCE, MIRRORED_DEFAULTS};
+use hutong_protocol::model::{MIRROR_EPOCH, MIRROR_SOURCE, MIRRORED_DEFAULTS};
 
 pub(super) const RETENTION_MS: &str = "retention.ms";
 pub(super) const RETENTION_BYTES: &str = "retention.bytes";
@@ -63,14 +63,21 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
 
 /// The tables with the defaults and documentation that clients are shown at this feature level.
 pub(super) fn described(level: FeatureLevel) -> Tables<'static> {
-    if level < FeatureLevel::SAFE_DEFAULTS { &TABLES[TABLES_OF_LEVEL_6..] } else { TABLES }
+    match level {
+        FeatureLevel(7..) => TABLES,
+        FeatureLevel(6) => &TABLES[TABLES_OF_LEVEL_7..],
+        _ => &TABLES[TABLES_OF_LEVEL_7 + TABLES_OF_LEVEL_6..],
+    }
 }
 
-/// The number of tables at the start of [`TABLES`] that need [`FeatureLevel::SAFE_DEFAULTS`].
+/// The numbers of tables at the start of [`TABLES`] that need level 7, and of those after them that
+/// need level 6.
+const TABLES_OF_LEVEL_7: usize = 1;
 const TABLES_OF_LEVEL_6: usize = 5;
 
 /// The tables of topic settings. The first table that has a setting counts.
 pub(super) const TABLES: Tables<'static> = &[
+    OF_MIRRORED_EPOCHS,
     WITH_SAFE_DEFAULTS,
     OF_MIRRORED_DEFAULTS,
     OF_LETTER_TOPICS,
@@ -113,6 +120,11 @@ pub(super) const OF_MIRRORED_DEFAULTS: &[Setting] = &[
          its source has another default.",
     ),
 ];
+
+const OF_MIRRORED_EPOCHS: &[Setting] = &[int(MIRROR_EPOCH, 0, 0).about(
+    "A leader epoch that this copy or its source has reached. A mirror sets it if that is high. \
+     The promotion gives the topic higher epochs, and removes the setting.",
+)];
 
 /// The settings in which the cluster stores its own state about a dead-letter topic.
 pub(super) const OF_LETTER_TOPICS: &[Setting] = &[

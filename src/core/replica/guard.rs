@@ -22,6 +22,9 @@ pub enum LostEntries {
     /// The leader has a different entry at `index` than this member. Here that entry is committed,
     /// like all others up to `committed`.
     Older { leader: NodeId, term: Term, index: LogIndex, committed: LogIndex },
+    /// A candidate knows that all members have had the entry `held`, but this member's log ends
+    /// with `last`.
+    NoVote { candidate: NodeId, held: LogIndex, last: LogIndex },
 }
 
 impl Replica {
@@ -191,6 +194,7 @@ mod tests {
             node: NodeId(0),
             members,
             vote,
+            held_by_all: LogIndex(0),
             applied: Chain {
                 index: LogIndex(applied as u64),
                 term: Term(last),

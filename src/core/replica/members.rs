@@ -212,13 +212,16 @@ impl Replica {
     /// A node that was removed just before has nearly all entries, too. But it may be about to
     /// delete them, and the group might then need its vote to send it a snapshot. Such a node takes
     /// no more entries, so it never has the one that added it again.
+    ///
+    /// A new voter must also have all that was held by all members before it came. Otherwise it
+    /// would take itself for an old copy.
     pub(crate) fn may_promote(&self, learner: NodeId) -> bool {
-        self.has_all(learner) && self.matched(learner) >= self.members_changed_by
+        self.has_all(learner) && self.matched(learner) >= self.promotable_from
     }
 
     /// A change of members was applied. A change that is already known has no effect on Raft.
     pub(crate) fn change_members(&mut self, members: &Members) {
-        self.members_changed_by = self.committed_index();
+        self.promotable_from = self.committed_index();
         if members.version <= self.members.version {
             return;
         }

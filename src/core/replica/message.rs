@@ -115,7 +115,8 @@ impl Replica {
             if places.len() < message.entries.len() && self.has_unplaced() {
                 return None;
             }
-            let message = self.outbox.pop_front().expect("it was just seen");
+            let mut message = self.outbox.pop_front().expect("it was just seen");
+            self.tell_held_by_all(&mut message);
             // If some entries were truncated or compacted meanwhile, the message is dropped. Raft
             // will send a newer one.
             let stale = places.len() < message.entries.len();
@@ -147,10 +148,11 @@ impl Replica {
             message.msg_type,
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
         );
-        if asks_for_vote && !self.may_vote_for(&message) {
+        if asks_for_vote && !(self.may_trust_own_log(&message)? && self.may_vote_for(&message)) {
             return Ok(());
         }
         if message.msg_type == MessageType::MsgHeartbeat {
+            self.hear_held_by_all(&message);
             self.doubt_commit(&mut message);
         }
         message.to = raft_id(self.node);

@@ -21,6 +21,7 @@
 //!
 //! - `log_store`: the Raft log, as raft-rs reads it
 //! - `guard`: checks the messages of other members before raft-rs sees them
+//! - `held_by_all`: keeps a member with an old copy of its data from voting
 //! - `message`, `wire`: Raft's messages for other members, and their bytes
 //! - `members`: which nodes belong to the group, and how that changes
 //! - `read_index`: read index checks, by which a leader confirms that it hasn't been replaced
@@ -43,6 +44,7 @@ use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
 pub(crate) mod ballot;
 mod guard;
+mod held_by_all;
 pub mod log_store;
 pub mod members;
 pub mod message;
@@ -79,6 +81,8 @@ pub struct ReplicaStart {
     /// The members of the group. See [`Members::at_start`].
     pub members: Members,
     pub vote: Vote,
+    /// See [`VoteFile::held_by_all`](vote::VoteFile::held_by_all).
+    pub held_by_all: LogIndex,
     /// The last entry that is applied and covered by the checkpoint.
     pub applied: Chain,
     /// The entries that were recovered after the checkpoint, in order.
@@ -124,8 +128,9 @@ pub struct Replica {
     drawn_for: u64,
     election_ticks: usize,
     members: Members,
-    /// An index that isn't below that of the last applied change of members.
-    members_changed_by: LogIndex,
+    /// The entry that a learner needs for a vote. It isn't before the last applied change of
+    /// members, nor before the entries of earlier terms.
+    promotable_from: LogIndex,
     /// Whether this replica is the only voter.
     alone: bool,
     /// For how many more ticks this replica gives no vote. This applies after a restart. Entries
@@ -147,6 +152,9 @@ pub struct Replica {
     /// The term and commit index of the leader's last heartbeat whose commit index this follower
     /// ignored, since its own entries might differ. See `doubt_commit`.
     doubted: TermAndIndex,
+    held_by_all: LogIndex,
+    /// `Some` once a candidate has shown that this replica has lost entries, until it has a leader.
+    asked_as_old_copy: Option<held_by_all::Candidates>,
     /// The last entry that each other member has in memory, as it has reported in this term.
     received: BTreeMap<u64, u64>,
     leaderships: Leaderships,
@@ -223,13 +231,15 @@ impl Replica {
             drawn_for: u64::MAX,
             election_ticks: ELECTION_TICKS,
             members: start.members,
-            members_changed_by: applied,
+            promotable_from: applied,
             alone,
             silent: if is_new { 0 } else { SILENT_TICKS },
             aside: if is_new { 0 } else { ASIDE_TICKS },
             listening: if is_new && start.may_be_lost && !alone { LISTENING_TICKS } else { 0 },
             longest_asked: TermAndIndex::default(),
             doubted: TermAndIndex::default(),
+            held_by_all: start.held_by_all,
+            asked_as_old_copy: None,
             received: BTreeMap::new(),
             leaderships: Leaderships::default(),
             read_index_checks: ReadIndexChecks::default(),
@@ -449,6 +459,7 @@ impl Replica {
         if self.drawn_for != term {
             self.drawn_for = term;
             self.received.clear();
+            self.promotable_from = self.last_index();
             let drawn = mix(self.seed, term) % ELECTION_TICKS as u64;
             self.election_ticks = ELECTION_TICKS + drawn as usize;
         }

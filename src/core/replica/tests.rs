@@ -8,6 +8,7 @@ fn start() -> ReplicaStart {
         node: NodeId(0),
         members: Members::formed(vec![NodeId(0)]),
         vote: Vote::default(),
+        held_by_all: LogIndex(0),
         applied: Chain { index: LogIndex(0), term: Term(0), end: Position(4096), crc: 0 },
         entries: Vec::new(),
         may_be_lost: false,

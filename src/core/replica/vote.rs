@@ -1,12 +1,12 @@
 //! The vote file, which stores Raft's term and vote on disk. The file has two slots that are
 //! written in turn, so that a torn write leaves the other one intact. For recovery, it also notes
-//! where the journal was last truncated, and how much of it was on disk.
+//! where the journal was last truncated, how much of it was on disk, and how much all members had.
 
 use crate::journal::format::checksum;
 use crate::journal::recovery::Truncation;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::position::{Position, Term};
+use hutong_protocol::model::position::{LogIndex, Position, Term};
 
 /// The size of a vote file: two slots of one alignment unit each.
 pub const VOTE_FILE_BYTES: usize = 2 * ENTRY_ALIGN_BYTES;
@@ -15,7 +15,10 @@ pub const VOTE_FILE_BYTES: usize = 2 * ENTRY_ALIGN_BYTES;
 /// slot.
 pub const VOTE_COPY_BYTES: usize = 64;
 
-const MAGIC: [u8; 4] = *b"HTV3";
+const MAGIC: [u8; 4] = *b"HTV4";
+/// The magic of slots without `held_by_all`. They are written while that is 0, as it always is
+/// below feature level 7.
+const THIRD_MAGIC: [u8; 4] = *b"HTV3";
 /// The magic of slots without `flushed`.
 const SECOND_MAGIC: [u8; 4] = *b"HTV2";
 /// The magic of slots without `flushed` and `truncation`.
@@ -36,6 +39,8 @@ pub struct VoteFile {
     pub truncation: Option<Truncation>,
     /// When the file was written, all of the journal before this position was on disk.
     pub flushed: Position,
+    /// The last committed entry that all members are known to have had on their disks, or 0.
+    pub held_by_all: LogIndex,
     sequence: u64,
 }
 
@@ -91,7 +96,8 @@ impl VoteFile {
     /// The bytes of this state, without the zeros that fill its slot.
     pub fn copy(&self) -> [u8; VOTE_COPY_BYTES] {
         let (vote, mut slot) = (self.vote, [0; VOTE_COPY_BYTES]);
-        slot[0..4].copy_from_slice(&MAGIC);
+        let (magic, end) = if self.held_by_all.0 > 0 { (MAGIC, 64) } else { (THIRD_MAGIC, 56) };
+        slot[0..4].copy_from_slice(&magic);
         slot[8..16].copy_from_slice(&self.sequence.to_le_bytes());
         slot[16..24].copy_from_slice(&vote.term.0.to_le_bytes());
         slot[24..28].copy_from_slice(&u32::from(vote.voted_for.is_some()).to_le_bytes());
@@ -101,7 +107,8 @@ impl VoteFile {
         slot[32..40].copy_from_slice(&truncation.position.0.to_le_bytes());
         slot[40..48].copy_from_slice(&truncation.term.0.to_le_bytes());
         slot[48..56].copy_from_slice(&self.flushed.0.to_le_bytes());
-        let crc = checksum(&slot[8..56]);
+        slot[56..64].copy_from_slice(&self.held_by_all.0.to_le_bytes());
+        let crc = checksum(&slot[8..end]);
         slot[4..8].copy_from_slice(&crc.to_le_bytes());
         slot
     }
@@ -111,7 +118,8 @@ fn decode_slot(slot: &[u8]) -> Option<VoteFile> {
     let word = |at: usize| u32::from_le_bytes(slot[at..at + 4].try_into().expect("four bytes"));
     let long = |at: usize| u64::from_le_bytes(slot[at..at + 8].try_into().expect("eight bytes"));
     let end = match slot[0..4].try_into().expect("four bytes") {
-        MAGIC => 56,
+        MAGIC => 64,
+        THIRD_MAGIC => 56,
         SECOND_MAGIC => 48,
         FIRST_MAGIC => 32,
         _ => return None,
@@ -124,7 +132,10 @@ fn decode_slot(slot: &[u8]) -> Option<VoteFile> {
     let truncation = (truncation.position.0 > 0).then_some(truncation);
     let voted_for = (word(24) == 1).then(|| NodeId(word(28)));
     let vote = Vote { term: Term(long(16)), voted_for };
-    Some(VoteFile { vote, truncation, flushed: Position(long(48)), sequence: long(8) })
+    let flushed = Position(long(48));
+    // The checksum of an older slot doesn't cover these bytes, and damage there must be harmless.
+    let held_by_all = LogIndex(if end == 64 { long(56) } else { 0 });
+    Some(VoteFile { vote, truncation, flushed, held_by_all, sequence: long(8) })
 }
 
 #[cfg(test)]
@@ -164,6 +175,10 @@ mod tests {
             assert_eq!(VoteFile::decode(&file).unwrap().truncation, Some(truncation));
         }
         state.flushed = Position(12_288);
+        write(&mut file, &mut state, vote(7));
+        assert_eq!(VoteFile::decode(&file).unwrap(), state);
+        assert_eq!(state.copy()[..4], *b"HTV3", "the previous release can read it");
+        state.held_by_all = LogIndex(3);
         write(&mut file, &mut state, vote(7));
         assert_eq!(VoteFile::decode(&file).unwrap(), state);
     }

@@ -9,6 +9,7 @@ use super::live_source::{Frontier, LiveSource, Pace};
 use super::segment_writer::SegmentWriter;
 use super::source::Source;
 use super::target::{Final, Room, Target};
+use hutong_core::journal::cluster_tag::ClusterTag;
 use hutong_core::journal::format::SEGMENT_HEADER_BYTES;
 use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
 use hutong_core::journal::salvage::Salvage;
@@ -95,13 +96,14 @@ enum Walked {
 }
 
 impl JournalCopy {
-    /// Prepares to copy the journal of a group, for a directory of `node`.
+    /// Prepares to copy the journal of a group, for a directory of `node` in `cluster`.
     ///
     /// # Errors
     /// If the target can't be written to.
     pub fn new(
         from: Rc<dyn Source>,
         node: NodeId,
+        cluster: ClusterTag,
         segment_bytes: u64,
         group: RaftGroupId,
         target: &Target,
@@ -112,7 +114,7 @@ impl JournalCopy {
             from,
             group,
             segment_bytes,
-            writer: SegmentWriter::new(room.clone(), group, node, segment_bytes),
+            writer: SegmentWriter::new(room.clone(), group, node, cluster, segment_bytes),
             room,
             end: Position(0),
             chain: None,

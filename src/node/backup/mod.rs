@@ -64,6 +64,7 @@ use crate::data_dir::{
 use crate::disk::segment_source::DirSource;
 use checksums::Checksums;
 use dense_copy::DenseCopy;
+use hutong_core::journal::cluster_tag::ClusterTag;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
@@ -169,13 +170,15 @@ impl Backup {
         let mut copies = Vec::new();
         let node = NodeId(self.facts.node_id);
         let segment_bytes = self.facts.segment_bytes;
+        let cluster = ClusterTag::to_write(&self.facts.cluster_id, self.facts.level());
         let from = Directory::of(&self.from, node);
         let lost_votes = LostVote::all_in(&self.from, &self.facts)?;
         if !self.is_alone {
             lost_votes.iter().try_for_each(LostVote::check_member)?;
         }
         for group in self.groups()? {
-            let journal = JournalCopy::new(from.clone(), node, segment_bytes, group, &self.target)?;
+            let journal =
+                JournalCopy::new(from.clone(), node, cluster, segment_bytes, group, &self.target)?;
             let dense = DenseCopy::new(from.clone(), group, self.target.room());
             copies.push(GroupCopy { journal, dense });
         }

@@ -157,8 +157,14 @@ impl Stored {
         }
         let source = Directory::of(&self.dir, node);
         let checkpoint = self.checkpoint(group)?;
-        let mut journal =
-            JournalCopy::new(source.clone(), node, self.segment_bytes, group, target)?;
+        let mut journal = JournalCopy::new(
+            source.clone(),
+            node,
+            self.cluster_tag(),
+            self.segment_bytes,
+            group,
+            target,
+        )?;
         journal.timeout = Duration::ZERO;
         if !group_files(&self.dir, group)?.segments.is_empty() {
             let copied = journal.go_on(Some(checkpoint.applied.index), pace);

@@ -9,6 +9,7 @@ use super::target::Room;
 use crate::data_dir::{names_in, segment_of_name, segment_path};
 use crate::os::aligned::{AlignedMemory, open_direct};
 use hutong_core::journal::buffer::align_up;
+use hutong_core::journal::cluster_tag::ClusterTag;
 use hutong_core::journal::format::SegmentHeader;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
@@ -22,6 +23,7 @@ pub(crate) struct SegmentWriter {
     room: Room,
     group: RaftGroupId,
     node: NodeId,
+    cluster: ClusterTag,
     segment_bytes: u64,
     /// The segment that was written last, and the number of bytes written to it.
     segment: Option<SegmentId>,
@@ -41,11 +43,18 @@ struct OpenSegment {
 
 impl SegmentWriter {
     /// Creates a writer that has written nothing yet.
-    pub fn new(room: Room, group: RaftGroupId, node: NodeId, segment_bytes: u64) -> SegmentWriter {
+    pub fn new(
+        room: Room,
+        group: RaftGroupId,
+        node: NodeId,
+        cluster: ClusterTag,
+        segment_bytes: u64,
+    ) -> SegmentWriter {
         SegmentWriter {
             room,
             group,
             node,
+            cluster,
             segment_bytes,
             segment: None,
             at: 0,
@@ -68,7 +77,8 @@ impl SegmentWriter {
             self.is_shared = false;
             let SegmentWriter { group, segment_bytes, node, .. } = *self;
             self.open(segment)?.file.set_len(segment_bytes)?;
-            self.append(&SegmentHeader { group, segment, segment_bytes, node }.encode())?;
+            let header = SegmentHeader { group, segment, segment_bytes, node };
+            self.append(&header.encode_tagged(self.cluster))?;
         } else if self.open.is_none() {
             if std::mem::take(&mut self.is_shared) {
                 self.unshare(segment)?;

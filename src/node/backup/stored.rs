@@ -12,6 +12,7 @@ use super::in_bucket::InBucket;
 use super::live_source::Pace;
 use super::target::Final;
 use crate::data_dir::{DirFacts, NEW_COPY, group_dir, known_nodes, read_facts};
+use hutong_core::journal::cluster_tag::ClusterTag;
 use hutong_core::metadata::{Catalog, legacy};
 use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
@@ -149,6 +150,15 @@ impl Stored {
             && segment_bytes.is_multiple_of(ENTRY_ALIGN_BYTES as u64);
         ensure!(can_be, damaged(dir, "its JSON file has a segment_bytes that can't be"));
         Ok(Stored { dir: dir.to_path_buf(), kind, level, segment_bytes, sums, in_bucket: None })
+    }
+
+    /// The tag by which the files of a restored node name their cluster.
+    pub(super) fn cluster_tag(&self) -> ClusterTag {
+        let cluster_id = match &self.kind {
+            Kind::Node(facts) => &facts.cluster_id,
+            Kind::Cluster(contents) => &contents.cluster_id,
+        };
+        ClusterTag::to_write(cluster_id, self.level)
     }
 
     /// The backup's description, if this is the backup of a whole cluster.

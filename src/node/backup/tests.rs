@@ -14,6 +14,7 @@ use super::source::{self, Directory, OpenFile, Source};
 use super::target::Target;
 use super::{Backup, Committed, Copied};
 use crate::data_dir::{DirFacts, group_dir, group_dirs, segment_path};
+use hutong_core::journal::cluster_tag::ClusterTag;
 use hutong_core::journal::format::{Run, RunKind};
 use hutong_core::journal::recovery::Truncation;
 use hutong_core::journal::segments::Segments;
@@ -165,9 +166,15 @@ impl Running {
     fn copy(&self) -> (Target, JournalCopy) {
         let (from, to) = (self.top.join("data"), self.top.join("copy"));
         let target = Target::make(&from, SEGMENT_BYTES, &to).unwrap();
-        let copy =
-            JournalCopy::new(Directory::of(&from, NODE), NODE, SEGMENT_BYTES, GROUP, &target)
-                .unwrap();
+        let copy = JournalCopy::new(
+            Directory::of(&from, NODE),
+            NODE,
+            ClusterTag::NONE,
+            SEGMENT_BYTES,
+            GROUP,
+            &target,
+        )
+        .unwrap();
         (target, copy)
     }
 
@@ -278,7 +285,8 @@ fn a_bad_sector_only_stops_a_copy_if_it_may_hide_an_entry() {
         let data_dir = node.top.join("data");
         let target = Target::make(&data_dir, SEGMENT_BYTES, &node.top.join("copy")).unwrap();
         let from = Rc::new(BadSectorAt(data_dir, Position(block * 4096)));
-        let mut copy = JournalCopy::new(from, NODE, SEGMENT_BYTES, GROUP, &target).unwrap();
+        let mut copy =
+            JournalCopy::new(from, NODE, ClusterTag::NONE, SEGMENT_BYTES, GROUP, &target).unwrap();
         copy.timeout = Duration::ZERO;
         match copy.go_on(None, &mut Pace::new(None, &mut |_| ())) {
             Ok(_) => assert!(is_harmless && node.copied() == [0, 1], "block {block}"),

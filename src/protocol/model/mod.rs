@@ -38,6 +38,13 @@ pub mod words;
 /// The setting that makes a topic a mirror.
 pub const MIRROR_SOURCE: &str = "hutong.mirror.source";
 
+/// The setting in which a mirror notes a high leader epoch of a copy or its source.
+pub const MIRROR_EPOCH: &str = "hutong.mirror.leader.epoch";
+
+/// How far the leader epochs may be above [`MIRROR_EPOCH`] before a mirror notes a new
+/// one. So the copies of most topics never get that setting.
+pub const MIRROR_EPOCH_LAG: i32 = 1000;
+
 /// The settings of retention, each with the topic setting in which a mirror notes the value that
 /// the source has inherited. The topic inherits that value in place of its own cluster's.
 pub const MIRRORED_DEFAULTS: [(&str, &str); 2] = [

@@ -40,13 +40,17 @@ impl FeatureLevel {
     pub const TRASH: FeatureLevel = FeatureLevel(6);
     /// The first level at which the schema registry writes, and topics check their records.
     pub const SCHEMAS: FeatureLevel = FeatureLevel(6);
+    /// The first level at which the members of a group store how far all of them had come.
+    pub const HELD_BY_ALL: FeatureLevel = FeatureLevel(7);
+    /// The first level at which a promotion raises a topic's leader epochs.
+    pub const PROMOTED_EPOCHS: FeatureLevel = FeatureLevel(7);
 
     /// The lowest level at which a node serves clients: the newest one of the previous release. A
     /// cluster that is below it rises by itself.
     pub const FLOOR: FeatureLevel = FeatureLevel(5);
 
     /// The newest level that this program supports.
-    pub const NEWEST: FeatureLevel = FeatureLevel(6);
+    pub const NEWEST: FeatureLevel = FeatureLevel(7);
 
     /// Checks that this program can work with a cluster of the previous release at this level.
     ///
@@ -73,6 +77,7 @@ impl FeatureLevel {
             4 => "0.4.0",
             5 => "0.5.0",
             6 => "0.6.0",
+            7 => "0.7.0",
             _ => "a later one than this",
         }
     }

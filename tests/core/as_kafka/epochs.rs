@@ -104,3 +104,24 @@ fn all_requests_and_all_batches_have_the_epochs_of_metadata() {
         assert_eq!((told.error_code, told.leader_epoch, told.end_offset), (0, asked, end));
     }
 }
+
+#[test]
+fn a_restored_topic_has_higher_epochs_than_its_successors_in_the_original() {
+    let cluster = &mut Cluster::with_topic(1);
+    let epoch = |cluster: &mut Cluster| described(cluster, 0, "t")[0].leader_epoch;
+    cluster.stop(0);
+    let copy = cluster.copy_disk(0);
+    cluster.restart(0);
+    cluster.run_ms(500);
+    for _ in 0..20 {
+        cluster.delete_topic(0, "t");
+        create(cluster, "t", 1, -1);
+    }
+    let seen = epoch(cluster);
+    cluster.stop(0);
+    cluster.put_back(0, copy);
+    cluster.restore_copy(0).expect("it is whole");
+    cluster.restart(0);
+    cluster.run_ms(500);
+    assert!(2000 < seen && seen < epoch(cluster), "{seen}");
+}

@@ -8,9 +8,11 @@ use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::record_batch::{
     self, Producer, build_batch, set_base_offset_and_epoch,
 };
-use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_testkit::requests::{commit, committed, fetch_from, produce, produce_batch};
+use hutong_protocol::model::{MIRROR_EPOCH, MIRROR_SOURCE};
+use hutong_testkit::requests::{
+    commit, committed, fetch_from, leader_epochs, metadata, produce, produce_batch,
+};
 use hutong_testkit::{Call, Cluster, Outcome};
 use kafka_protocol::messages::ProduceRequest;
 
@@ -154,6 +156,35 @@ fn a_topic_takes_a_mirror_or_producers_and_no_mirror_behind_a_producer() {
     // This is how a new leader sees it whose catalog is behind.
     cluster.configure(Some("t"), MIRROR_SOURCE, "elsewhere");
     assert_eq!(send(&mut cluster, copied_range(8, &[8], 9)), ErrorCode::OFFSET_OUT_OF_RANGE);
+}
+
+#[test]
+fn a_promotion_gets_above_the_leader_epochs_of_the_source_and_rewinds_no_consumer() {
+    let cluster = &mut cluster(3);
+    let epoch = |cluster: &mut Cluster| {
+        cluster.call(0, 12, &metadata(&["t"])).topics[0].partitions[0].leader_epoch
+    };
+    let end_of = |cluster: &mut Cluster, epoch| {
+        let mut request = leader_epochs(&["t"]);
+        request.topics[0].partitions[0].leader_epoch = epoch;
+        cluster.call(cluster.leader(), 4, &request).topics[0].partitions[0].end_offset
+    };
+    assert_eq!(send(cluster, copied_range(0, &[0, 1, 2], 1)), ErrorCode::NONE);
+    let (own, of_source) = (epoch(cluster), 700_000);
+    cluster.configure(Some("t"), MIRROR_EPOCH, &of_source.to_string());
+    assert_eq!(epoch(cluster), own);
+
+    cluster.configure(Some("t"), MIRROR_SOURCE, "");
+    assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(3));
+    let promoted = epoch(cluster);
+    assert!(promoted > of_source + 5000, "{promoted}");
+    assert_eq!([own, of_source, promoted].map(|epoch| end_of(cluster, epoch)), [3, 3, 4]);
+
+    (0..3).for_each(|node| cluster.stop(node));
+    (0..3).for_each(|node| cluster.restart(node));
+    cluster.run_ms(8000);
+    assert!(epoch(cluster) > promoted);
+    assert!(end_of(cluster, own) >= 3);
 }
 
 #[test]

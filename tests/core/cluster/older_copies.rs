@@ -70,6 +70,93 @@ fn a_node_that_has_lost_its_last_entry_is_brought_up() {
     assert_brought_up(&mut cluster, torn, 10);
 }
 
+/// Leaves records on the leader and one follower, and then puts that follower back to an older copy
+/// while the leader is down. `meanwhile` is done to the other follower, which lacks those records.
+fn assert_older_copy_elects_nobody(meanwhile: impl FnOnce(&mut Cluster, usize)) {
+    let (mut cluster, whole, [behind, restored]) = three();
+    let copy = cluster.copy_disk(restored);
+    produce(&mut cluster, 10, 10);
+    cluster.run_ms(5000);
+    cluster.cut_off(behind, true);
+    produce(&mut cluster, 20, 5);
+    cluster.kill(restored);
+    cluster.kill(whole);
+    cluster.cut_off(behind, false);
+    meanwhile(&mut cluster, behind);
+    cluster.put_back(restored, copy);
+    cluster.restart(restored);
+    cluster.run_ms(15_000);
+    assert_eq!(cluster.leader_if_any(), None);
+    assert_eq!(cluster.said(restored, "only votes once all others run"), 1);
+
+    cluster.restart(whole);
+    cluster.run_ms(8000);
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(25));
+    // The node has caught up, so its vote counts again.
+    cluster.kill(whole);
+    cluster.run_ms(5000);
+    produce(&mut cluster, 25, 1);
+}
+
+#[test]
+fn an_older_copy_elects_no_leader_while_the_node_with_the_newest_records_is_down() {
+    assert_older_copy_elects_nobody(|_, _| {});
+}
+
+#[test]
+fn a_node_remembers_through_a_crash_how_far_the_others_had_come() {
+    assert_older_copy_elects_nobody(|cluster, behind| {
+        cluster.kill(behind);
+        cluster.restart(behind);
+    });
+}
+
+#[test]
+fn an_older_copy_votes_for_a_node_that_has_all_since_the_third_was_away() {
+    let (mut cluster, whole, [away, restored]) = three();
+    let copy = cluster.copy_disk(restored);
+    produce(&mut cluster, 10, 10);
+    cluster.run_ms(1000);
+    cluster.kill(away);
+    produce(&mut cluster, 20, 5);
+    cluster.run_ms(8000);
+    [whole, restored].into_iter().for_each(|node| cluster.kill(node));
+    cluster.put_back(restored, copy);
+    [whole, restored].into_iter().for_each(|node| cluster.restart(node));
+    cluster.run_ms(8000);
+    produce(&mut cluster, 25, 1);
+}
+
+#[test]
+fn two_older_copies_elect_the_node_that_has_all() {
+    let (mut cluster, whole, others) = three();
+    let first = cluster.copy_disk(others[0]);
+    produce(&mut cluster, 10, 10);
+    cluster.run_ms(5000);
+    let second = cluster.copy_disk(others[1]);
+    produce(&mut cluster, 20, 10);
+    cluster.run_ms(5000);
+    (0..3).for_each(|node| cluster.kill(node));
+    cluster.put_back(others[0], first);
+    cluster.put_back(others[1], second);
+    (0..3).for_each(|node| cluster.restart(node));
+    cluster.run_ms(15_000);
+    assert_eq!(cluster.leader(), whole);
+    produce(&mut cluster, 30, 1);
+}
+
+#[test]
+fn a_node_that_was_only_away_votes() {
+    let (mut cluster, leader, [_, away]) = three();
+    cluster.run_ms(1000);
+    cluster.kill(away);
+    produce(&mut cluster, 10, 10);
+    cluster.kill(leader);
+    cluster.restart(away);
+    cluster.run_ms(8000);
+    produce(&mut cluster, 20, 1);
+}
+
 #[test]
 fn who_has_what_was_committed_cuts_nothing_off_for_a_leader_that_lacks_it() {
     let (mut cluster, whole, [behind, restored]) = three();

@@ -85,8 +85,8 @@ fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
 fn a_node_that_can_not_follow_is_turned_away_and_told_why() {
     let mut cluster = Cluster::with_topic(3);
     restart_as(&mut cluster, 2, older());
-    let why = "the cluster is at level 6, which node 2 can't follow: it runs release 0.5.0. \
-               Start it with release 0.6.0 or a later one";
+    let why = "the cluster is at level 7, which node 2 can't follow: it runs release 0.5.0. \
+               Start it with release 0.7.0 or a later one";
     assert!(cluster.said(2, why) + cluster.said(0, why) > 0, "{:#?}", cluster.log_of(2));
     assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
     restart_as(&mut cluster, 2, Release::this());
@@ -121,7 +121,7 @@ fn a_node_that_can_not_mark_its_directory_holds_the_level_up_and_goes_on_working
     let now = cluster.leader();
     let refused = cluster.admin_call(now, &RAISE).unwrap_err();
     assert!(refused.contains(&why), "{refused}");
-    assert_eq!(cluster.said(full, "can't mark the data directory for level 6"), 1);
+    assert_eq!(cluster.said(full, "can't mark the data directory for level 7"), 1);
 
     cluster.fill_disk(full, false);
     assert_eq!(cluster.admin_call(now, &RAISE), Ok(()));
@@ -143,10 +143,10 @@ fn a_level_does_not_rise_if_the_layout_changes_while_nodes_mark_their_directorie
     cluster.run_ms(200);
     // Now all directories are marked, but the marks were asked for by an earlier layout.
     assert_eq!(cluster.config_of(slow).marked_level, FeatureLevel::NEWEST);
-    assert_eq!(cluster.said(leader, "the cluster is at level 6"), 0);
+    assert_eq!(cluster.said(leader, "the cluster is at level 7"), 0);
     assert_eq!(cluster.admin_call(leader, &RAISE), Ok(()));
     cluster.run_ms(100);
-    assert_eq!(cluster.said(leader, "the cluster is at level 6"), 1);
+    assert_eq!(cluster.said(leader, "the cluster is at level 7"), 1);
 }
 
 /// This happens with a copy of a data directory that is older than the rise of the level.

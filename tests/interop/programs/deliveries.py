@@ -17,9 +17,6 @@ from testbed import DATA_GROUPS, NODES, Testbed
 from topics import SECONDS, Record, Topics
 from writer import PARTITIONS, HastyWriter, Sent, TransactionalWriter, Writer, each, load
 
-# More elections than a Raft group has during one step.
-ELECTIONS_MAX = 50
-
 
 def others(node: int) -> list[int]:
     return [other for other in NODES if other != node]
@@ -365,21 +362,6 @@ class Run:
         self.go_on_in_another_cluster(topic)
 
     def promotion(self, topic: str) -> None:
-        """The copy's leader epochs are above the source's."""
-        standby = self.bed.start_standby()
-        needed = max(self.bed.leader_epochs(topic)) + ELECTIONS_MAX
-
-        def has_high_epochs() -> bool:
-            # Each deletion raises the leader epochs of the topics that are created later.
-            self.bed.hutong("topic create probe", standby)
-            epochs = self.bed.leader_epochs("probe", standby)
-            self.bed.hutong("topic delete probe --purge", standby)
-            return min(epochs) > needed
-
-        self.stage.until("the standby has high leader epochs", has_high_epochs)
-        self.fail_over(topic, standby)
-
-    def promotion_from_higher_epochs(self, topic: str) -> None:
         self.raise_leader_epochs(topic)
         self.fail_over(topic, self.bed.start_standby())
 
@@ -396,10 +378,9 @@ def scenario(stage: Stage) -> None:
     steps = [run.kills, run.cut_links, run.lost_answers, run.silent_leader, run.frozen_followers, run.full_disks]
     steps += [run.moves, run.drains, run.expiry, run.undelete, run.recreate, run.replace, run.recreate_and_restart]
     steps += [run.topic_restore, run.restore, run.promotion]
-    by_name = {name_of(step): step for step in [*steps, run.promotion_from_higher_epochs]}
-    chosen = os.environ.get("HUTONG_STEPS", "").split() or list(map(name_of, steps))
+    by_name = {name_of(step): step for step in steps}
+    chosen = os.environ.get("HUTONG_STEPS", "").split() or list(by_name)
     check(set(chosen) <= set(by_name), f"HUTONG_STEPS may only have: {' '.join(by_name)}")
-    check(not {"promotion", "promotion-from-higher-epochs"} <= set(chosen), "a run has one standby, so choose one promotion")
     for name, step in by_name.items():
         if name in chosen:
             run.run(name, step)

@@ -56,17 +56,17 @@ class Testbed:
     def address(self, node: int) -> str:
         return self.bootstrap.split(",")[node - 1]
 
-    def hutong(self, line: str, bootstrap: str = "") -> str:
-        command = [self.stage.hutong, *line.split(), "--bootstrap", bootstrap or self.bootstrap]
+    def hutong(self, line: str) -> str:
+        command = [self.stage.hutong, *line.split(), "--bootstrap", self.bootstrap]
         done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS)
         check(done.returncode == 0, f"{line}: {done.stdout}{done.stderr}")
         return done.stdout
 
-    def describe(self, topic: str, bootstrap: str = "") -> list[dict]:
+    def describe(self, topic: str) -> list[dict]:
         """The topic's partitions, once all have a leader."""
 
         def ask() -> list[dict] | None:
-            command = [self.stage.hutong, "topic", "describe", topic, "--json", "--bootstrap", bootstrap or self.bootstrap]
+            command = [self.stage.hutong, "topic", "describe", topic, "--json", "--bootstrap", self.bootstrap]
             done = subprocess.run(command, capture_output=True, timeout=SECONDS)
             partitions = [] if done.returncode else json.loads(done.stdout)[0]["partitions"]
             return partitions if all((partition["leader"] or 0) > 0 for partition in partitions) else None
@@ -76,9 +76,6 @@ class Testbed:
     def leaders(self, topic: str) -> list[int]:
         """The node that leads each partition."""
         return [partition["leader"] // 1000 for partition in self.describe(topic)]
-
-    def leader_epochs(self, topic: str, bootstrap: str = "") -> list[int]:
-        return [partition["leader_epoch"] for partition in self.describe(topic, bootstrap)]
 
     def wait_until_ready(self) -> None:
         self.stage.wait_for_cluster(self.bootstrap)

@@ -112,6 +112,22 @@ fn a_node_refuses_the_segments_checkpoints_and_folders_of_others() {
 }
 
 #[test]
+fn a_node_refuses_a_segment_from_the_backup_of_another_cluster() {
+    let [mut node, twin] = [(); 2].map(|()| {
+        let mut node = Broker::start(1, &["--groups", "1"]);
+        assert_eq!(node.with_topic("orders", 1, &[]).produce("orders", 0, batch_of(b"a")), (0, 0));
+        node.stop_cleanly();
+        node
+    });
+    let scratch = Scratch::new();
+    let backup = scratch.path.join("backup");
+    hutong(&["backup", twin.data_dir().to_str().unwrap(), backup.to_str().unwrap()]).ok();
+    with_copy(&segment_path(&backup, 0, 0), &segment_path(&node.data_dir(), 0, 0), || {
+        assert_refused(&mut node, "segment 0 belongs to another cluster");
+    });
+}
+
+#[test]
 fn the_votes_of_a_misplaced_folder_dont_outlast_it() {
     let [mut node, mut twin] = [(); 2].map(|()| Broker::start(1, &["--groups", "2"]));
     // Each start is an election, so the twin's vote file gets ahead.

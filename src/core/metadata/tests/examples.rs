@@ -223,7 +223,7 @@ fn settings_change() {
         |name: &str, value: &str| vec![(name.to_owned(), ConfigChange::Set(value.to_owned()))];
     let alter = |changes| Command::AlterTopicConfig { id: id(1), changes, replace_all: false };
     let applied = apply(&mut catalog, &alter(set("max.message.bytes", "99"))).unwrap();
-    assert_eq!(applied, Applied::ConfigAltered { id: id(1) });
+    assert_eq!(applied, Applied::ConfigAltered { id: id(1), is_promoted: false });
     assert_eq!(catalog.topic(b"t").unwrap().config.max_message_bytes, 99);
     let error = refusal(&mut catalog, &alter(set("cleanup.policy", "compact")));
     assert!(matches!(error, CatalogError::InvalidConfig(_)));

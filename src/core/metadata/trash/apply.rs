@@ -170,7 +170,7 @@ impl Catalog {
         }
         let first = self.epoch_floor.renew(&mut topic.partitions, terms);
         let foreign = foreign_from.unwrap_or(first)..first;
-        self.trash.comebacks.insert(topic.id, Comeback { foreign, epoch: self.epoch_floor.get() });
+        self.trash.note_comeback(topic.id, Comeback { foreign, epoch: self.epoch_floor.get() });
         self.insert(topic);
     }
 

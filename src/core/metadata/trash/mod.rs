@@ -58,14 +58,14 @@ impl Trashed {
     }
 }
 
-/// The catalog's record of a topic's last restore. It is needed for clients that were running from
-/// before the deletion until after the restore.
+/// The catalog's record of a topic's last restore, or of its promotion. It is needed for clients
+/// that were running from before that until after it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Comeback {
     /// The leader epochs of the topics that had the name meanwhile. Lower ones are the topic's own.
     /// The range is empty if clients have known no other topic under that name.
     pub foreign: Range<i32>,
-    /// The leader epoch that all partitions had at the restore.
+    /// The leader epoch that all partitions had at the restore, or `NO_EPOCH` after a promotion.
     pub epoch: i32,
 }
 
@@ -103,6 +103,11 @@ pub struct Trash {
 }
 
 impl Trash {
+    /// Notes that a topic's leader epochs have begun anew.
+    pub(in crate::metadata) fn note_comeback(&mut self, id: TopicId, comeback: Comeback) {
+        self.comebacks.insert(id, comeback);
+    }
+
     /// Whether no topic is in the trash.
     pub fn is_empty(&self) -> bool {
         self.topics.is_empty()

@@ -43,6 +43,11 @@ pub(super) fn follow(
             delete(copies, groups, deleted);
             deleted.extend(keys);
         }
+        // To its clients, a promoted topic is like a restored one: it has new leader epochs.
+        Applied::ConfigAltered { id, is_promoted: true } => {
+            let all = catalog.topic_by_id(id).map_or(&[][..], |topic| &topic.partitions);
+            deleted.extend(all.iter().map(|placement| placement.key));
+        }
         Applied::MoveChanged { added, deleted: key } => {
             delete(key.as_slice(), groups, deleted);
             added.iter().for_each(|copy| add_partition(catalog, *copy, groups));

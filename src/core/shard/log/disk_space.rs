@@ -111,6 +111,7 @@ impl Log {
     pub(crate) fn delete_partition(&mut self, key: PartitionKey) {
         if self.partitions.slot(key).is_some() {
             self.partitions.remove(key);
+            self.comeback_ends.remove(&key);
             // A topic is deleted by an entry in the catalog's journal, so the freed space has no
             // index in this group's journal. The index of the group's next entry stands in.
             self.space.freed = LogIndex(self.applied().index.0 + 1);

@@ -119,6 +119,9 @@ pub struct Log {
     /// Control items that will never be applied, because their entries were truncated or a full
     /// disk had no room for them. A client's request may still wait for one of them.
     pub lost: Vec<ControlItem>,
+    /// The log end of each partition that was promoted or undeleted while this node led the group.
+    /// The partition's earlier leader epochs end there.
+    pub comeback_ends: BTreeMap<PartitionKey, Offset>,
     /// The term in which this node led the group when `has_lost_leadership` was last called.
     led: Option<Term>,
     serves: bool,
@@ -182,6 +185,7 @@ impl Log {
             control: Vec::new(),
             vote_file: parts.vote_file,
             lost: Vec::new(),
+            comeback_ends: BTreeMap::new(),
             led: None,
             serves: false,
             entries: parts.entries,

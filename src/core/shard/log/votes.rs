@@ -36,10 +36,12 @@ impl Log {
         self.votes.write_unless_waiting(self.vote_file.vote);
     }
 
-    /// Writes to the vote file how much of the journal is on disk, if that has changed. After a
-    /// crash, recovery can then tell damaged entries from entries that were never written.
+    /// Writes to the vote file how much of the journal is on disk, here and on all members, if that
+    /// has changed. After a crash, recovery can then tell damaged entries from entries that were
+    /// never written.
     pub(crate) fn note_flushed(&mut self) {
-        let is_new = self.journal.flush_position() != self.vote_file.flushed;
+        let is_new = self.journal.flush_position() != self.vote_file.flushed
+            || self.replica.held_by_all() != self.vote_file.held_by_all;
         let (last, mut vote) = (self.last_entry(), self.vote_file.vote);
         // Raft never asks to write the term that it was started with. But a repair at the next
         // start relies on the vote file's term, so that must not be below the last entry's.
@@ -86,6 +88,7 @@ impl Log {
             self.votes.cut = Some(TruncationNote::BeingWritten);
         }
         self.vote_file.flushed = self.journal.flush_position();
+        self.vote_file.held_by_all = self.replica.held_by_all();
         let (at, slot) = self.vote_file.next(vote);
         Some((at, Buffer::copy_of(&slot)))
     }

@@ -135,6 +135,13 @@ impl Replicating<'_> {
                      what was written. This node takes no part in the group until it has a snapshot"
                 )
             }
+            LostEntries::NoVote { candidate, held, last } => format!(
+                "Raft group {id}: this node has less than it acknowledged: node {candidate} knows \
+                 that entry {held} was on this disk, and the last one here is {last}. The data \
+                 directory is an older copy, so this node only votes once all others run. \
+                 Start the nodes that are down, since only they may have the newest records. If \
+                 they are lost, run 'hutong cluster recover' on node {candidate}"
+            ),
             LostEntries::Older { leader, term, index, committed } => {
                 group.withdraw();
                 format!(

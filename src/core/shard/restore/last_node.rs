@@ -31,7 +31,7 @@ use crate::shard::start::open::{Replayed, replay_group};
 use crate::shard::start::owner;
 use crate::transactions::{self, KnownEnds};
 use hutong_protocol::model::ids::{CATALOG_GROUP, FirstKey, NodeId, PartitionKey, RaftGroupId};
-use hutong_protocol::model::position::{Chain, Offset, Position, Term};
+use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The settings that were fixed when the data directory was created.
@@ -202,7 +202,7 @@ impl LastNode<'_> {
             found.unwrap_or_else(|| Catalog::new(self.groups, self.formed, self.formed_level));
         let next_layout = |layout: &Layout| next_layout(layout, !losses.is_empty());
         let gone = leave_alone(&mut catalog, commands, self.node, next_layout)?;
-        let term = last_term(files, &settled);
+        let term = Term(last_term(files, &settled).0 + catalog.epochs_to_skip());
         let all = (0..catalog.groups()).map(RaftGroupId);
         let all: Vec<RaftGroupId> =
             all.filter(|group| !catalog.layout().is_given_up(*group)).collect();
@@ -537,6 +537,7 @@ fn vote_file(files: Option<&GroupFiles>, last: Term) -> Vec<u8> {
     let mut state =
         files.map(|files| vote_of(files).unwrap_or_else(|known| known)).unwrap_or_default();
     state.flushed = Position(0);
+    state.held_by_all = LogIndex(0);
     let vote = Vote { term: Term(last.0 + TERMS_LEFT_OUT), voted_for: None };
     let (at, slot) = state.next(vote);
     file[at as usize..at as usize + slot.len()].copy_from_slice(&slot);

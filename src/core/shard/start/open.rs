@@ -31,7 +31,6 @@ use crate::shard::start::loss::{CURE_ALONE, Loss, loss_of, vote_of};
 use crate::shard::start::owner;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, Position, Term};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Time, Wallclock};
 
 /// A group that was recovered.
@@ -77,15 +76,6 @@ pub(crate) fn open_group(
 /// The Raft group and the cluster to which these files must belong.
 fn owner_in(config: &ShardConfig, files: &GroupFiles) -> Owner {
     Owner { group: files.group, cluster_tag: ClusterTag::of(&config.cluster_id) }
-}
-
-/// The cluster tag for new files. A data directory writes tags from its first start at a feature
-/// level that has them.
-fn tag_to_write(config: &ShardConfig) -> ClusterTag {
-    match config.marked_level >= FeatureLevel::FILE_OWNERS {
-        true => ClusterTag::of(&config.cluster_id),
-        false => ClusterTag::NONE,
-    }
 }
 
 fn open_journal(
@@ -165,7 +155,7 @@ fn open_replayed(
         recovered.tail,
         config.journal_cache_bytes,
     );
-    journal.cluster_tag = tag_to_write(config);
+    journal.cluster_tag = ClusterTag::to_write(&config.cluster_id, config.marked_level);
     journal.set_sizes(config.first_journal_sizes());
     journal.prepare_segments();
     let mut replica = start_replica(config, group, &vote_file, members, applied, found.raft);
@@ -277,6 +267,7 @@ fn start_replica(
         node: config.node,
         members,
         vote: vote_file.vote,
+        held_by_all: vote_file.held_by_all,
         applied,
         entries,
         may_be_lost: config.knows_no_directory(),
@@ -307,7 +298,7 @@ fn open_installing(config: &ShardConfig, files: &GroupFiles, level: LogLevel, wh
         checkpoint: CheckpointState::new(nothing.end),
         entries: VecDeque::new(),
     });
-    group.log.journal.cluster_tag = tag_to_write(config);
+    group.log.journal.cluster_tag = ClusterTag::to_write(&config.cluster_id, config.marked_level);
     group.log.journal.set_sizes(config.first_journal_sizes());
     group.install = Some(Box::new(SnapshotInstall::found(&files.segments, in_progress_file)));
     let note =

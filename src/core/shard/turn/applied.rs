@@ -163,13 +163,19 @@ impl Shard {
         self.again |= self.apis.fetches.poll_read_index_checks(&mut self.groups);
     }
 
-    /// Updates the shard after the catalog has deleted, purged or restored a partition.
+    /// Updates the shard after the catalog has deleted, purged, restored or promoted a partition.
     #[cold]
     #[inline(never)]
     pub(super) fn follow_trash(&mut self, key: PartitionKey, now: Now) {
         let end = self.cluster.control.catalog.live_partition(key).and_then(|(topic, number)| {
-            let group = self.groups.get(topic.partitions[number as usize].group)?;
-            Some(group.log.partitions.by_key(key)?.log_end())
+            let log = &mut self.groups.get_mut(topic.partitions[number as usize].group)?.log;
+            let end = log.partitions.by_key(key)?.log_end();
+            // A follower may lack some of the records.
+            match log.is_serving() {
+                true => log.comeback_ends.insert(key, end),
+                false => log.comeback_ends.remove(&key),
+            };
+            Some(end)
         });
         self.apis.produce.gaps.restored.note(key, end);
         if matches!(self.cluster.control.catalog.live_partition(key), Some((_, 0))) {

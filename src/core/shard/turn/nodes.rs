@@ -14,6 +14,7 @@ use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::groups::{GroupIndex, RAFT_TICK};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ReadFor, ReadId};
 use hutong_protocol::model::position::{LogIndex, Term};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 
 impl Shard {
@@ -47,6 +48,9 @@ impl Shard {
             // must read its leader's messages before it can become a candidate.
             self.groups.next_tick = now.time + RAFT_TICK;
             self.groups.indexes().for_each(|index| self.replicating().end_listening(index));
+            if self.cluster.control.catalog.level() >= FeatureLevel::HELD_BY_ALL {
+                self.groups.iter_mut().for_each(|group| group.log.replica.count_holders());
+            }
             self.groups.iter_mut().for_each(RaftGroup::tick);
             for index in self.groups.indexes() {
                 let group = self.groups.at_mut(index);

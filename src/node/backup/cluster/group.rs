@@ -15,6 +15,7 @@ use crate::backup::live_source::Pace;
 use crate::backup::source::{self, Directory, Source, path_of};
 use crate::backup::target::Target;
 use crate::os::aligned::AlignedMemory;
+use hutong_core::journal::cluster_tag::ClusterTag;
 use hutong_core::shard::boundary::files::GroupFile;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 use hutong_core::shard::peers::wire::backup::GroupPoint;
@@ -36,6 +37,14 @@ pub(super) struct GroupCopy {
     term: Term,
 }
 
+/// Prepares to copy a group's journal from its oldest segment on.
+fn journal_copy(from: &Shard, group: RaftGroupId, target: &Target) -> Result<JournalCopy> {
+    let hello = from.hello();
+    let cluster = ClusterTag::to_write(&hello.cluster_id, hello.levels.current);
+    let source = Rc::new(from.clone());
+    JournalCopy::new(source, BACKUP_NODE, cluster, hello.segment_bytes, group, target)
+}
+
 impl GroupCopy {
     /// Begins to copy a group from the shard `from`. If the backup `before` was read from the same
     /// data directory, its intact files are reused.
@@ -47,13 +56,7 @@ impl GroupCopy {
     ) -> Result<GroupCopy> {
         let group = led.group;
         let source: Rc<dyn Source> = Rc::new(from.clone());
-        let journal = JournalCopy::new(
-            source.clone(),
-            BACKUP_NODE,
-            from.hello().segment_bytes,
-            group,
-            target,
-        )?;
+        let journal = journal_copy(from, group, target)?;
         let mut copy = GroupCopy {
             from: from.clone(),
             journal,
@@ -174,10 +177,7 @@ impl GroupCopy {
 
     /// Discards the progress of the journal's copy, so that it begins again at the oldest segment.
     pub fn forget_journal(&mut self, target: &Target) -> Result<()> {
-        let from = Rc::new(self.from.clone());
-        let segment_bytes = self.from.hello().segment_bytes;
-        self.journal =
-            JournalCopy::new(from, BACKUP_NODE, segment_bytes, self.journal.group(), target)?;
+        self.journal = journal_copy(&self.from, self.journal.group(), target)?;
         Ok(())
     }
 

@@ -206,11 +206,12 @@ pub(crate) fn on_leader_epoch(
             };
             let epoch = wanted.leader_epoch;
             let found = match topic.and_then(|topic| context.catalog.trash().comeback(&topic.id)) {
-                // The topic was restored from the trash, and the consumer's epoch is from before
-                // its deletion. Consumers only see committed records, and the restored topic still
-                // has all of those, so nothing was truncated.
+                // The consumer's epoch is from before the topic was deleted and restored, or from
+                // before its promotion. The topic has all that consumers could read of it. Only a
+                // consumer of a mirror's source can have come further.
                 Some(back) if (0..back.foreign.start).contains(&epoch) => {
-                    Some((epoch, partition.log_end()))
+                    let end = group.log.comeback_ends.get(&placement.key);
+                    Some((epoch, end.copied().unwrap_or(partition.log_end())))
                 }
                 // The epoch belongs to another topic that had this name while this one was in the
                 // trash. The consumer's offset means nothing here and could skip records, so it is

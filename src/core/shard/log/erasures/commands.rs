@@ -38,7 +38,7 @@ impl Erasures {
             }
             Applied::TopicCreated { id, .. }
             | Applied::PartitionsCreated { id, .. }
-            | Applied::ConfigAltered { id } => {
+            | Applied::ConfigAltered { id, .. } => {
                 let Some(topic) = catalog.topic_by_id(id) else { return };
                 self.read_topic(catalog, topic, group);
                 if has_letter_source(topic) {
