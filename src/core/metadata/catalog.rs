@@ -447,6 +447,12 @@ impl Catalog {
         }
     }
 
+    /// How many terms a cluster must skip that begins anew from this catalog, so that clients
+    /// believe its leaders.
+    pub(crate) fn terms_to_skip(&self) -> u64 {
+        self.epoch_floor.terms_to_skip()
+    }
+
     /// The partitions of a live topic, to be changed.
     pub(super) fn partitions_mut(&mut self, id: &TopicId) -> Option<&mut [PartitionPlacement]> {
         let topic = self.slots.get_mut(*self.by_id.get(id)? as usize)?.as_mut()?;

@@ -11,7 +11,6 @@
 //! Clients also bring epochs from other clusters: from a mirror's source, and from the cluster that
 //! a backup was taken of. A promotion and a restore skip those.
 
-use super::Catalog;
 use super::placement::PartitionPlacement;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
@@ -54,14 +53,6 @@ impl PartitionPlacement {
     /// same name gives term 0, which is before all records.
     pub(crate) fn term_of(&self, epoch: i32) -> Option<Term> {
         (epoch >= 0).then(|| Term((epoch - self.epoch_base).max(0) as u64))
-    }
-}
-
-impl Catalog {
-    /// How many terms a cluster must skip that begins anew from this catalog. The original may have
-    /// moved any partition since, or created it again, and so raised its epochs to the floor.
-    pub(crate) fn epochs_to_skip(&self) -> u64 {
-        u64::from(self.epoch_floor.floor.min(SKIPPED_FLOOR_MAX) + EPOCHS_UNSEEN)
     }
 }
 
@@ -110,6 +101,12 @@ impl EpochFloor {
         // A client can note any number, and must not use up the epochs of all topics.
         let noted = noted.min(FLOOR_MAX / 2);
         own.fold(noted, u32::max).saturating_add(EPOCHS_UNSEEN).min(FLOOR_MAX) as i32
+    }
+
+    /// How many terms a copy of the cluster must skip. The original may have moved any partition
+    /// since, or created it again, and so raised its epochs to the floor.
+    pub(super) fn terms_to_skip(&self) -> u64 {
+        u64::from(self.floor.min(SKIPPED_FLOOR_MAX) + EPOCHS_UNSEEN)
     }
 
     /// Keeps new partitions from getting leader epochs below this one.

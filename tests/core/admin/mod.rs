@@ -278,8 +278,8 @@ fn features_are_told_only_to_who_can_skip_them() {
     let features: Vec<_> =
         features.map(|feature| (feature.name.as_str(), feature.max_version_level)).collect();
     let names = ["group.version", "hutong.level", "share.version", "transaction.version"];
-    assert_eq!(features, Vec::from_iter(names.into_iter().zip([1, 6, 2, 2])));
-    assert_eq!(told.finalized_features_epoch, 6);
+    assert_eq!(features, Vec::from_iter(names.into_iter().zip([1, 7, 2, 2])));
+    assert_eq!(told.finalized_features_epoch, 7);
     let connection = broker.connect(PLAINTEXT);
     broker.send(connection, &frame(3, &request));
     let answer = broker.receive(connection).unwrap();
@@ -302,9 +302,9 @@ fn the_cluster_s_level_rises_as_a_feature_and_never_falls() {
     let refused = ErrorCode::INVALID_UPDATE_VERSION.code();
     assert_eq!(update(1, "hutong.level", 6, true), (0, String::new()));
     assert_eq!(update(0, "hutong.level", 5, false), (0, String::new()), "nothing has changed");
-    let (code, why) = update(2, "hutong.level", 7, false);
-    assert!(code == refused && why.contains("can be 6 at most"), "{why}");
-    assert_eq!(update(2, "hutong.level", 6, false), (0, String::new()));
+    let (code, why) = update(2, "hutong.level", 8, false);
+    assert!(code == refused && why.contains("can be 7 at most"), "{why}");
+    assert_eq!(update(2, "hutong.level", 7, false), (0, String::new()));
     let (code, why) = update(1, "hutong.level", 5, false);
     assert!(code == refused && why.contains("never falls"), "{why}");
     let (code, why) = update(1, "metadata.version", 20, false);

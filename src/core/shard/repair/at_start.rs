@@ -45,7 +45,7 @@ use crate::shard::boundary::config::ShardConfig;
 use crate::shard::peers::wire::repair::{JournalPlace, NotHeld};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
-use hutong_protocol::model::position::{Position, Term};
+use hutong_protocol::model::position::{LogIndex, Position, Term};
 
 mod doubt;
 mod gather;
@@ -237,6 +237,8 @@ impl DamageAtStart {
         let mut file = self.vote_file;
         file.truncation = truncation.or(file.truncation);
         file.flushed = file.flushed.min(self.last().end);
+        // All members may have had the entry, and all may cut it off for its damage.
+        file.held_by_all = LogIndex(0);
         let (at, slot) = file.next(file.vote);
         write(Target::Vote, at, &slot)?;
         self.vote_file = file;

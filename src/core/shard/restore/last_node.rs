@@ -202,7 +202,7 @@ impl LastNode<'_> {
             found.unwrap_or_else(|| Catalog::new(self.groups, self.formed, self.formed_level));
         let next_layout = |layout: &Layout| next_layout(layout, !losses.is_empty());
         let gone = leave_alone(&mut catalog, commands, self.node, next_layout)?;
-        let term = Term(last_term(files, &settled).0 + catalog.epochs_to_skip());
+        let term = Term(last_term(files, &settled).0 + catalog.terms_to_skip());
         let all = (0..catalog.groups()).map(RaftGroupId);
         let all: Vec<RaftGroupId> =
             all.filter(|group| !catalog.layout().is_given_up(*group)).collect();
