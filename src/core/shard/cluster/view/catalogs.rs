@@ -13,10 +13,9 @@ impl NodeCatalog {
     /// tells no version while it starts, and once it has begun to stop.
     pub(crate) fn after_gossip(self, version: Option<u64>, is_forwarded: bool) -> NodeCatalog {
         match (self, version) {
-            // A new connection makes the catalog unknown. So this is the process that has said that
-            // it stops, and those of older releases go on telling their versions.
-            (NodeCatalog::Stopped, _) if !is_forwarded => self,
             (_, Some(version)) => NodeCatalog::Version(version),
+            // The version may be from forwarded gossip of an earlier process, and the node may only
+            // be starting. Like a stopped one, it then catches up before it serves.
             (NodeCatalog::Version(_), None) if !is_forwarded => NodeCatalog::Stopped,
             (_, None) => self,
         }
@@ -82,8 +81,8 @@ mod tests {
             (Unknown, Some(3), false, Version(3)),
             (Version(3), None, false, Stopped),
             (Version(3), None, true, Version(3)),
-            (Stopped, Some(3), false, Stopped),
-            (Stopped, Some(3), true, Version(3)),
+            (Stopped, Some(3), false, Version(3)),
+            (Stopped, None, false, Stopped),
         ] {
             assert_eq!(before.after_gossip(version, is_forwarded), after, "after {before:?}");
         }
