@@ -353,6 +353,8 @@ impl TopicConfig {
         let of_level_6 = of_level_6.chain(SCHEMA_SETTINGS);
         let of_level_6 = of_level_6.filter(|_| all.level >= FeatureLevel::SAFE_DEFAULTS);
         let more = more.chain(of_queues).chain(OF_QUEUE_RETENTION).chain(of_level_6);
+        let of_level_7 = topic_settings::OF_MIRRORED_EPOCHS.iter();
+        let more = more.chain(of_level_7.filter(|_| all.level >= FeatureLevel::PROMOTED_EPOCHS));
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|setting| setting.name != HIDDEN);
         let tables = topic_settings::described(all.level);
         let settings = settings.map(|setting| find(tables, setting.name).unwrap_or(setting));

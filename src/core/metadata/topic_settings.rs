@@ -121,7 +121,8 @@ pub(super) const OF_MIRRORED_DEFAULTS: &[Setting] = &[
     ),
 ];
 
-const OF_MIRRORED_EPOCHS: &[Setting] = &[int(MIRROR_EPOCH, 0, 0).about(
+/// The setting in which a mirror notes the leader epochs that a promotion must get above.
+pub(super) const OF_MIRRORED_EPOCHS: &[Setting] = &[int(MIRROR_EPOCH, 0, 0).about(
     "A leader epoch that this copy or its source has reached. A mirror sets it if that is high. \
      The promotion gives the topic higher epochs, and removes the setting.",
 )];

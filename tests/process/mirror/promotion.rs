@@ -71,6 +71,29 @@ fn each_topic_that_should_be_copied_has_a_copy_and_a_promoted_one_stays_deleted(
 }
 
 #[test]
+fn a_promoted_topic_has_higher_leader_epochs_than_its_source_has_got_since_the_copy_was_made() {
+    let sites = Sites::with(&["t"]);
+    let (east, west) = sites.addresses();
+    let describe =
+        |at: &str| serde_json::from_str::<Value>(&run(at, "topic describe t --json")).unwrap();
+    let epoch = |at: &str| describe(at)[0]["partitions"][0]["leader_epoch"].as_i64().unwrap();
+    let is_noted =
+        || describe(&west)[0]["configs"].to_string().contains("hutong.mirror.leader.epoch");
+    sites.copy("");
+    assert!(!is_noted());
+    // The source gets high epochs from a promotion of its own.
+    run(&east, "topic alter t --config hutong.mirror.source=x");
+    run(&east, "topic alter t --config hutong.mirror.leader.epoch=500000");
+    run(&east, "mirror promote t --force");
+    let mirror = sites.start("");
+    wait_until("the mirror has noted the epoch", LONG_PATIENCE, is_noted);
+    drop(mirror);
+    run(&west, "mirror promote t --force");
+    assert!(500_000 < epoch(&east) && epoch(&east) < epoch(&west));
+    assert!(!is_noted());
+}
+
+#[test]
 fn a_promotion_waits_for_the_copy_of_a_topic_that_it_names() {
     let sites = Sites::with(&["t", "u"]);
     let (east, west) = sites.addresses();
