@@ -181,8 +181,12 @@ fn two_lost_disks_found_no_cluster_while_the_third_node_is_away() {
         wait_until("it waits", PATIENCE, || waits(node) > before);
     }
     all[2].spawn();
+    // Once one of them has ended, the other may go on waiting for that one.
+    wait_until("one ends", PATIENCE, || all[..2].iter_mut().any(|node| node.ended().is_some()));
     for node in &mut all[..2] {
-        wait_for_end(node, "comes with another data directory");
+        if node.ended().is_some() {
+            wait_for_end(node, "comes with another data directory");
+        }
         assert_eq!(node.said().matches("hutong ready").count(), 1, "{}", node.said());
     }
 }
