@@ -37,9 +37,9 @@ pub(super) fn check(
     let has_others = known.is_some_and(|known| known.iter().any(|it| it.node != config.node_id));
     if has_others && config.cluster_id.is_none() {
         bail!(
-            "the data directory {} belongs to a cluster of several nodes, and with these options \
-             the node would found another one if it lost its disk: start it with --cluster-id {}, \
-             --join and --peers",
+            "the data directory {} belongs to one of several nodes, and with these options \
+             the node would found another cluster if it lost its disk: start it with \
+             --cluster-id {}, --join and --peers",
             path.display(),
             facts.cluster_id
         );
