@@ -112,6 +112,21 @@ fn a_node_that_is_back_sends_no_command_whose_client_has_given_up() {
 }
 
 #[test]
+fn a_node_that_is_back_sends_no_command_whose_client_has_hung_up() {
+    let mut cluster = Cluster::with_topic(3);
+    cluster.cut_off(HOLDER, true);
+    cluster.run_ms(1000);
+    let connection = cluster.new_connection(HOLDER);
+    let _unanswered = cluster.send_on(connection, 6, &deletion(&["t"]).with_timeout_ms(60_000));
+    cluster.run_ms(2000);
+    cluster.hang_up(connection);
+    cluster.run_ms(4000);
+    cluster.cut_off(HOLDER, false);
+    cluster.run_ms(6000);
+    assert!(has_topic(&cluster, 0, "t"));
+}
+
+#[test]
 fn a_topic_with_three_replicas_waits_for_nobody() {
     let mut cluster = with_single();
     cluster.cut_off(HOLDER, true);

@@ -72,7 +72,8 @@ impl Shard {
                 self.admin(now).poll_deletions();
             }
             self.cluster.control.expire_proposals(now.time, &self.cluster.view, &mut self.outputs);
-            let is_open = |request| self.apis.admin_requests.is_open(request);
+            let is_open =
+                |request| self.apis.admin_requests.is_open(request, &self.clients.connections);
             self.cluster.control.repeat_lost(
                 is_open,
                 &self.cluster.view,

@@ -262,9 +262,10 @@ impl AdminRequests {
         }
     }
 
-    /// Whether a request is still to be answered.
-    pub(crate) fn is_open(&self, id: usize) -> bool {
-        self.requests.contains_key(&id)
+    /// Whether a request is still to be answered, and its client hasn't hung up.
+    pub(crate) fn is_open(&self, id: usize, connections: &Connections) -> bool {
+        let request = self.requests.get(&id);
+        request.is_some_and(|it| connections.is_open(it.request_context.connection()))
     }
 
     /// Whether a request waits for preferred leaders.
