@@ -148,7 +148,7 @@ impl Replica {
             message.msg_type,
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
         );
-        if asks_for_vote && !(self.may_trust_own_log(&message)? && self.may_vote_for(&message)) {
+        if asks_for_vote && !(self.hear_candidate(&message)? && self.may_vote_for(&message)) {
             return Ok(());
         }
         if message.msg_type == MessageType::MsgHeartbeat {

@@ -21,7 +21,7 @@
 //!
 //! - `log_store`: the Raft log, as raft-rs reads it
 //! - `guard`: checks the messages of other members before raft-rs sees them
-//! - `held_by_all`: keeps a member with an old copy of its data from voting
+//! - `old_copies`, `held_by_all`: keeps a member with an old copy of its data from voting
 //! - `message`, `wire`: Raft's messages for other members, and their bytes
 //! - `members`: which nodes belong to the group, and how that changes
 //! - `read_index`: read index checks, by which a leader confirms that it hasn't been replaced
@@ -35,6 +35,7 @@ use std::collections::{BTreeMap, VecDeque};
 use raft::eraftpb::{Entry as RaftEntry, HardState, Message, MessageType};
 use raft::{Config, RawNode, StateRole};
 
+use crate::replica::held_by_all::HeldByAll;
 use crate::replica::log_store::LogStore;
 use crate::replica::read_index::ReadIndexChecks;
 use crate::replica::status::Leaderships;
@@ -48,6 +49,7 @@ mod held_by_all;
 pub mod log_store;
 pub mod members;
 pub mod message;
+mod old_copies;
 pub(crate) mod read_index;
 pub mod received;
 pub mod status;
@@ -152,9 +154,7 @@ pub struct Replica {
     /// The term and commit index of the leader's last heartbeat whose commit index this follower
     /// ignored, since its own entries might differ. See `doubt_commit`.
     doubted: TermAndIndex,
-    held_by_all: LogIndex,
-    /// `Some` once a candidate has shown that this replica has lost entries, until it has a leader.
-    asked_as_old_copy: Option<held_by_all::Candidates>,
+    held: HeldByAll,
     /// The last entry that each other member has in memory, as it has reported in this term.
     received: BTreeMap<u64, u64>,
     leaderships: Leaderships,
@@ -238,8 +238,7 @@ impl Replica {
             listening: if is_new && start.may_be_lost && !alone { LISTENING_TICKS } else { 0 },
             longest_asked: TermAndIndex::default(),
             doubted: TermAndIndex::default(),
-            held_by_all: start.held_by_all,
-            asked_as_old_copy: None,
+            held: HeldByAll::new(start.held_by_all),
             received: BTreeMap::new(),
             leaderships: Leaderships::default(),
             read_index_checks: ReadIndexChecks::default(),
@@ -286,7 +285,13 @@ impl Replica {
         }
         self.silent = self.silent.saturating_sub(1);
         self.aside = self.aside.saturating_sub(1);
-        self.raw.tick();
+        self.tell_without_leader();
+        if self.may_lead_with_own_log() || self.is_leader() {
+            self.raw.tick();
+        } else if self.leader().is_some() {
+            // Without ticks, Raft would believe in that leader for good, and ignore all candidates.
+            self.step_down(self.term());
+        }
         self.after_call();
     }
 
@@ -459,6 +464,7 @@ impl Replica {
         if self.drawn_for != term {
             self.drawn_for = term;
             self.received.clear();
+            self.held.forget_leadership();
             self.promotable_from = self.last_index();
             let drawn = mix(self.seed, term) % ELECTION_TICKS as u64;
             self.election_ticks = ELECTION_TICKS + drawn as usize;

@@ -2,6 +2,7 @@
 //! by an older copy, or it has lost writes.
 
 use crate::cluster::{Roles, with_roles};
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::{Cluster, Outcome};
 
 /// Produces this many more records.
@@ -72,16 +73,20 @@ fn a_node_that_has_lost_its_last_entry_is_brought_up() {
 
 /// Leaves records on the leader and one follower, and then puts that follower back to an older copy
 /// while the leader is down. `meanwhile` is done to the other follower, which lacks those records.
-fn assert_older_copy_elects_nobody(meanwhile: impl FnOnce(&mut Cluster, usize)) {
+fn assert_older_copy_elects_nobody(
+    keep_away: fn(&mut Cluster, usize, bool),
+    meanwhile: impl FnOnce(&mut Cluster, usize),
+) {
     let (mut cluster, whole, [behind, restored]) = three();
     let copy = cluster.copy_disk(restored);
     produce(&mut cluster, 10, 10);
     cluster.run_ms(5000);
-    cluster.cut_off(behind, true);
+    keep_away(&mut cluster, behind, true);
     produce(&mut cluster, 20, 5);
+    cluster.run_ms(3000);
     cluster.kill(restored);
     cluster.kill(whole);
-    cluster.cut_off(behind, false);
+    keep_away(&mut cluster, behind, false);
     meanwhile(&mut cluster, behind);
     cluster.put_back(restored, copy);
     cluster.restart(restored);
@@ -100,12 +105,14 @@ fn assert_older_copy_elects_nobody(meanwhile: impl FnOnce(&mut Cluster, usize)) 
 
 #[test]
 fn an_older_copy_elects_no_leader_while_the_node_with_the_newest_records_is_down() {
-    assert_older_copy_elects_nobody(|_, _| {});
+    assert_older_copy_elects_nobody(Cluster::cut_off, |_, _| {});
+    // A node that was paused still reads the heartbeats that the leader has sent meanwhile.
+    assert_older_copy_elects_nobody(Cluster::pause, |_, _| {});
 }
 
 #[test]
 fn a_node_remembers_through_a_crash_how_far_the_others_had_come() {
-    assert_older_copy_elects_nobody(|cluster, behind| {
+    assert_older_copy_elects_nobody(Cluster::cut_off, |cluster, behind| {
         cluster.kill(behind);
         cluster.restart(behind);
     });
@@ -125,6 +132,37 @@ fn an_older_copy_votes_for_a_node_that_has_all_since_the_third_was_away() {
     [whole, restored].into_iter().for_each(|node| cluster.restart(node));
     cluster.run_ms(8000);
     produce(&mut cluster, 25, 1);
+}
+
+#[test]
+fn an_older_copy_elects_no_leader_in_a_group_that_was_idle_when_the_copy_was_made() {
+    let mut cluster = Cluster::start_with(3, |_, config| config.groups = 4);
+    for topic in ["t", "idle"] {
+        cluster.create_topic_at(0, topic, 1);
+    }
+    cluster.run_ms(8000);
+    let write = |cluster: &mut Cluster, topic| {
+        let leader = cluster.leader_of((topic, 0));
+        cluster.produce(leader, topic, -1)
+    };
+    assert_ne!(cluster.group_of(("t", 0)), cluster.group_of(("idle", 0)));
+    let whole = cluster.leader_of(("idle", 0));
+    let [behind, restored] = [1, 2].map(|step| (whole + step) % 3);
+    let groups = [0, 1, 2, 3].map(RaftGroupId);
+    let copies = groups.map(|group| cluster.copy_group(restored, group));
+    assert_eq!(write(&mut cluster, "t"), Outcome::At(0));
+    cluster.run_ms(5000);
+    cluster.kill(behind);
+    assert_eq!(cluster.produce(whole, "idle", -1), Outcome::At(0));
+    [whole, restored].into_iter().for_each(|node| cluster.kill(node));
+    copies.into_iter().for_each(|copy| cluster.put_group_back(restored, copy));
+    [restored, behind].into_iter().for_each(|node| cluster.restart(node));
+    cluster.run_ms(15_000);
+    cluster.assert_said(restored, "only votes once all others run");
+
+    cluster.restart(whole);
+    cluster.run_ms(10_000);
+    assert_eq!(write(&mut cluster, "idle"), Outcome::At(1));
 }
 
 #[test]

@@ -66,6 +66,8 @@ pub enum ShardMessage {
     Confirmed { agreed: Option<Now> },
     /// To shard 0: another node has told the sender of a newer catalog.
     NewerCatalog(CatalogMark),
+    /// A Raft group of the sender has found that the node's data directory is an old copy.
+    OldCopy,
     /// From shard 0: news of another node's catalog.
     CatalogOf { node: NodeId, catalog: NodeCatalog },
     /// From shard 0: the state of the nodes has changed.
@@ -140,6 +142,7 @@ impl ShardMessage {
             | ShardMessage::WantsConfirmation
             | ShardMessage::Confirmed { .. }
             | ShardMessage::NewerCatalog(_)
+            | ShardMessage::OldCopy
             | ShardMessage::CatalogOf { .. }
             | ShardMessage::Overview(_)
             | ShardMessage::InSync(_)

@@ -2,6 +2,7 @@
 //! a journal entry, which is written to disk and sent to the followers at the same time. Requests
 //! are answered once the journal position for their ack level has passed their entry.
 
+use crate::replica::LostEntries;
 use crate::shard::Shard;
 use crate::shard::boundary::message::{Leader, ShardMessage};
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -14,6 +15,12 @@ use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
 use hutong_protocol::model::time::{Now, Time};
 
 impl Shard {
+    /// Tells all groups that the node's data directory is an old copy. Only some of them can see
+    /// that for themselves.
+    pub(super) fn doubt_all_logs(&mut self) {
+        self.groups.iter_mut().for_each(|group| group.log.replica.doubt_own_log());
+    }
+
     /// Runs one group's turn: drives Raft, appends the queued requests, applies committed entries,
     /// sends the responses that are due, and hands the journal's writes to the driver.
     pub(crate) fn turn_group(&mut self, index: GroupIndex, now: Now) {
@@ -180,7 +187,11 @@ impl Shard {
                     self.apis.fetches.on_truncated(id, at);
                 }
                 GroupWork::LostEntries(trouble) => {
-                    self.replicating().on_lost_entries(index, trouble)
+                    self.replicating().on_lost_entries(index, trouble);
+                    if matches!(trouble, LostEntries::NoVote { .. }) {
+                        self.doubt_all_logs();
+                        self.cluster.view.tell_shards(&ShardMessage::OldCopy, &mut self.outputs);
+                    }
                 }
                 GroupWork::Differs(why) => {
                     group.withdraw();

@@ -146,6 +146,7 @@ impl Shard {
             }
             ShardMessage::Confirmed { agreed } => self.on_confirmed(agreed, now),
             ShardMessage::NewerCatalog(mark) => self.on_catalog_mark(mark, now.time),
+            ShardMessage::OldCopy => self.doubt_all_logs(),
             ShardMessage::CatalogOf { node, catalog } => {
                 self.cluster.view.learn_catalog(node, catalog);
             }
