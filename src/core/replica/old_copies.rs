@@ -15,8 +15,21 @@ use std::collections::BTreeMap;
 use raft::eraftpb::{Message, MessageType};
 
 use crate::replica::held_by_all::{HeldByAll, LogEnd};
-use crate::replica::{LostEntries, Replica, node_of, raft_id};
+use crate::replica::{LostEntries, Outgoing, Replica, node_of, raft_id};
 use hutong_protocol::model::position::{LogIndex, Term};
+
+impl Outgoing {
+    /// Whether this is a request for a vote that names an entry which all members have had.
+    pub(crate) fn names_held_entry(&self) -> bool {
+        let requests = [MessageType::MsgRequestVote, MessageType::MsgRequestPreVote];
+        requests.contains(&self.message.msg_type) && self.message.reject_hint > 0
+    }
+
+    /// Takes that entry out of the request, for a receiver that may have left the group before it.
+    pub(crate) fn drop_held_entry(&mut self) {
+        self.message.reject_hint = 0;
+    }
+}
 
 impl Replica {
     /// The last committed entry that all members are known to have had on their disks, or 0.
@@ -44,6 +57,8 @@ impl Replica {
             && running().all(|node| self.matched(*node) >= committed);
         let members = voters.iter().chain(&self.members.learners);
         let held = members.map(|node| self.matched(*node)).fold(committed, LogIndex::min);
+        // Whoever hears the index must also have the entry that says which members it is about.
+        let held = if held >= self.promotable_from { held } else { LogIndex(0) };
         self.held.is_bare_majority = is_bare_majority;
         self.held.index = if is_bare_majority { LogIndex(0) } else { self.held.index.max(held) };
     }

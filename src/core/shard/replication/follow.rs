@@ -249,7 +249,13 @@ impl RaftGroup {
                     Err(differs) => return Some(GroupWork::Differs(differs)),
                 }
             }
-            if let Some(message) = self.log.replica.poll_message() {
+            if let Some(mut message) = self.log.replica.poll_message() {
+                // After a restart, Raft may go by older members than the journal has.
+                if message.names_held_entry()
+                    && !self.log.newest_members().voters.contains(&message.to)
+                {
+                    message.drop_held_entry();
+                }
                 return Some(GroupWork::Send(message));
             }
             if self.following.blocked.is_some() {

@@ -186,6 +186,12 @@ fn seeds_with_queues_pass_and_do_everything_to_their_records() {
     }
 }
 
+/// In this run, a node restarts with older members, and asks one that has left for its vote.
+#[test]
+fn a_member_that_has_left_does_not_take_itself_for_an_old_copy() {
+    passes(queues(3), 345_909_040);
+}
+
 /// If such damage counted as repaired, the simulator could damage the last copy as well.
 #[test]
 #[ignore = "rare events take many seeds"]
