@@ -186,6 +186,14 @@ impl Replica {
         }
     }
 
+    /// Another member reports that this entry is committed. After a crash, this replica may have
+    /// the entry and not know that.
+    pub(crate) fn hear_of_commit(&mut self, index: LogIndex, term: Term) {
+        if self.has_entry(index, term) && self.raw.raft.raft_log.maybe_commit(index.0, term.0) {
+            self.after_call();
+        }
+    }
+
     /// Stops leading. This replica becomes a candidate again only after all other members have had
     /// the time to do so.
     pub fn give_way(&mut self) {

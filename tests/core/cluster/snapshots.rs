@@ -220,6 +220,30 @@ fn a_sender_that_has_lost_its_checkpoint_learns_from_the_receiver_what_is_commit
 }
 
 #[test]
+fn a_sender_that_has_lost_the_checkpoint_of_a_second_snapshot_learns_that_it_is_committed() {
+    let (mut cluster, leader) = while_one_is_brought_up(3);
+    cluster.kill(0);
+    // The checkpoints of both nodes have the first snapshot, so node 0 votes for either.
+    restart_cleanly(&mut cluster, 3 - leader, 3000);
+    restart_cleanly(&mut cluster, leader, 3000);
+    let leader = cluster.leader();
+    cluster.hang(leader, |output| matches!(output, Output::WriteCheckpoint { .. }));
+    assert_eq!(cluster.produce(leader, "meanwhile", -1), Outcome::At(0));
+    cluster.restart(0);
+    cluster.run_ms(3000);
+    assert!(cluster.is_marked(0));
+    cluster.kill(3 - leader);
+    assert_eq!(cluster.take_hanging(leader).len(), 1);
+    cluster.kill(leader);
+    cluster.hang(leader, |_| false);
+    cluster.stall_disk(0, false);
+    cluster.restart(leader);
+    cluster.run_ms(20_000);
+    assert!(!cluster.is_marked(0));
+    assert_eq!(cluster.produce(cluster.leader(), "meanwhile", -1), Outcome::At(1));
+}
+
+#[test]
 fn a_marker_has_a_term() {
     let (mut cluster, _) = while_one_is_away(3);
     cluster.stall_disk(0, true);

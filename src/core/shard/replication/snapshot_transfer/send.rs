@@ -297,6 +297,9 @@ impl RaftGroup {
     /// member has the checkpoint, any leader can send the rest. Otherwise it gets a new snapshot.
     fn take_over(&mut self, from: NodeId, progress: &InstallProgress, at: Position, now: Time) {
         let offer = progress.offer;
+        // A new snapshot must reach as far as the member's, and so waits for that entry's commit.
+        // But this leader may have no majority to commit anything without the member.
+        self.log.replica.hear_of_commit(offer.until.index, offer.until.term);
         let has_rest = self.log.is_serving()
             && progress.checkpoint == offer.checkpoint_bytes
             && at >= self.log.journal.start()
