@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hutong_core::coordinator::modern::assignor::{Plan, PlanMember};
+use hutong_core::coordinator::modern::assignor::{AssignmentInput, PlanMember};
 use hutong_core::coordinator::modern::{
-    Assignor, ConsumerGroup, Env, GroupState, Heartbeat, Partitions, Settings, Topics,
+    Assignor, ConsumerGroup, Env, GroupState, Heartbeat, ModernSettings, PartitionSet, Topics,
 };
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::time::Time;
@@ -62,16 +62,17 @@ fn main() {
 fn alone(assignor: Assignor, members: usize, partitions: i32) {
     let name = assignor.name();
     let subscriptions = vec![BTreeMap::from([(TOPIC, partitions)])];
-    let mut targets = vec![Partitions::EMPTY; members];
+    let mut targets = vec![PartitionSet::EMPTY; members];
     for what in ["anew", "again", "one more", "one less"] {
         match what {
-            "one more" => targets.push(Partitions::EMPTY),
+            "one more" => targets.push(PartitionSet::EMPTY),
             "one less" => _ = targets.remove(0),
             _ => {}
         }
         let planned =
             targets.iter().map(|target| PlanMember { instance_id: None, subscription: 0, target });
-        let plan = Plan { subscriptions: subscriptions.clone(), members: planned.collect() };
+        let plan =
+            AssignmentInput { subscriptions: subscriptions.clone(), members: planned.collect() };
         let mut best = Duration::MAX;
         for _ in 0..5 {
             let start = cpu_time();
@@ -87,7 +88,7 @@ fn alone(assignor: Assignor, members: usize, partitions: i32) {
 
 /// Heartbeats, as the shard gives them to a group.
 fn whole_group(members: usize, partitions: i32) {
-    let (topics, settings) = (OneTopic(partitions), Settings::default());
+    let (topics, settings) = (OneTopic(partitions), ModernSettings::default());
     let mut env = Env { now: Time(1), topics: &topics, settings: &settings };
     let mut group = ConsumerGroup::new();
     let ids: Vec<String> = (0..members).map(|number| format!("member-{number:05}")).collect();
@@ -155,7 +156,7 @@ fn join(group: &mut ConsumerGroup, id: &str, env: &Env<'_>) {
         member_id: id,
         rebalance_timeout_ms: Some(60_000),
         subscribed_topic_names: Some(vec!["topic"]),
-        owned: Some(Partitions::EMPTY),
+        owned: Some(PartitionSet::EMPTY),
         ..Heartbeat::default()
     };
     group.heartbeat(&request, env).answer.expect("it may join");

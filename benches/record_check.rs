@@ -7,7 +7,7 @@ use std::hint::black_box;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use hutong_protocol::kafka::record_batch::{self, Producer, build_batch, check_records};
+use hutong_protocol::kafka::record_batch::{self, BatchProducer, build_batch, check_records};
 use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
 
 type Compress = fn(&[u8]) -> Vec<u8>;
@@ -84,7 +84,7 @@ fn of_size(codec: u8, compress: Compress) -> Vec<u8> {
 }
 
 fn compressed(codec: u8, compress: Compress, records: &[(Option<&[u8]>, &[u8])]) -> Vec<u8> {
-    let plain = build_batch(records, 1, Producer::NONE);
+    let plain = build_batch(records, 1, BatchProducer::NONE);
     let mut batch = [&plain[..61], &compress(&plain[61..])].concat();
     batch[22] = codec;
     let length = batch.len() as u32 - 12;

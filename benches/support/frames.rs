@@ -1,7 +1,7 @@
 //! Requests as a client sends them, written by hand, so that nothing of what is measured takes
 //! part in making them.
 
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 
 /// The topic that all requests are for.
 pub const TOPIC: &str = "topic";
@@ -11,7 +11,7 @@ pub const PRODUCE_RESPONSE_BYTES: usize = 57;
 
 /// A batch of one record with a value of so many bytes.
 pub fn batch(value_bytes: usize) -> Vec<u8> {
-    build_batch(&[(None, &vec![b'x'; value_bytes])], 1_700_000_000_000, Producer::NONE)
+    build_batch(&[(None, &vec![b'x'; value_bytes])], 1_700_000_000_000, BatchProducer::NONE)
 }
 
 /// Produce version 7, the one librdkafka sends, with acks=all for one partition.

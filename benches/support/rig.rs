@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::{acls, frames};
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
-use hutong_core::metadata::layout::growth::Room;
+use hutong_core::metadata::layout::growth::JournalRoom;
 use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::{Output, ResponseSlice};
@@ -265,7 +265,7 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
         release: Release::this(),
         formed_level: FeatureLevel::NEWEST,
         marked_level: FeatureLevel::NEWEST,
-        room: Room::FIXED,
+        room: JournalRoom::FIXED,
         access: AccessConfig { super_users: vec![principal_of(acls::ADMIN)], ..Default::default() },
     }
 }

@@ -1,6 +1,6 @@
 //! Lists of operations on the ring of pending responses, against a plain list.
 
-use hutong_core::shard::log::pending_responses::{PendingResponses, Progress};
+use hutong_core::shard::log::pending_responses::{JournalPositions, PendingResponses};
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
@@ -30,7 +30,7 @@ pub fn pending_responses_ops(data: &[u8]) {
     let mut pending = PendingResponses::default();
     let mut model = Model::default();
     let (mut end, mut now, mut number) = (Position(0), Time(0), 0);
-    let mut progress = Progress::default();
+    let mut progress = JournalPositions::default();
     while !numbers.is_empty() {
         let mut got = Vec::new();
         let mut expected = match numbers.byte() % 8 {

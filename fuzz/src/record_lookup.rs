@@ -2,7 +2,7 @@
 
 use hutong_protocol::kafka::compact::{keys, retain};
 use hutong_protocol::kafka::record_batch::{
-    BATCH_HEADER_BYTES, Producer, build_batch, find_timestamp, max_timestamp_record,
+    BATCH_HEADER_BYTES, BatchProducer, build_batch, find_timestamp, max_timestamp_record,
     set_max_timestamp,
 };
 
@@ -17,7 +17,7 @@ pub fn record_lookup(data: &[u8]) {
     let mut numbers = Numbers(data);
     let codec = numbers.byte() & 7;
     let count = u32::from(numbers.byte());
-    let mut batch = build_batch(&[(None, b"")], 1000, Producer::NONE);
+    let mut batch = build_batch(&[(None, b"")], 1000, BatchProducer::NONE);
     batch.truncate(BATCH_HEADER_BYTES);
     batch.extend_from_slice(numbers.0);
     let length = batch.len() as u32 - 12;

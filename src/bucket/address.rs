@@ -39,7 +39,7 @@ pub struct Remote {
     pub endpoint: Option<String>,
     pub region: Option<String>,
     pub ca: Option<PathBuf>,
-    pub source: Source,
+    pub source: CredentialSource,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -51,7 +51,7 @@ pub enum Provider {
 
 /// The single source from which the credentials for a bucket are taken.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Source {
+pub enum CredentialSource {
     Env,
     File(PathBuf),
     WebIdentity,
@@ -121,16 +121,16 @@ fn given(option: &Option<String>) -> Option<&str> {
     option.as_deref().map(str::trim).filter(|value| !value.is_empty())
 }
 
-fn source(text: &str, provider: Provider) -> Result<Source, &'static str> {
+fn source(text: &str, provider: Provider) -> Result<CredentialSource, &'static str> {
     match (text, text.strip_prefix("file:")) {
-        (_, Some(path)) if !path.is_empty() => Ok(Source::File(path.into())),
-        ("env", _) => Ok(Source::Env),
-        ("instance", _) => Ok(Source::Instance),
+        (_, Some(path)) if !path.is_empty() => Ok(CredentialSource::File(path.into())),
+        ("env", _) => Ok(CredentialSource::Env),
+        ("instance", _) => Ok(CredentialSource::Instance),
         _ if provider == Provider::Google => {
             Err("for gs://, --bucket-credentials is env, file:PATH or instance, which serves GKE")
         }
-        ("web-identity", _) => Ok(Source::WebIdentity),
-        ("container", _) => Ok(Source::Container),
+        ("web-identity", _) => Ok(CredentialSource::WebIdentity),
+        ("container", _) => Ok(CredentialSource::Container),
         _ => Err("--bucket-credentials is env, file:PATH, web-identity, container or instance"),
     }
 }

@@ -16,7 +16,7 @@ use object_store::{ObjectStore, RetryConfig};
 use hutong_tls::client::ClientTls;
 use hutong_tls::secret_file::{meant, read_small, read_small_bytes};
 
-use super::address::{Provider, Remote, Source, endpoint, is_word, region};
+use super::address::{CredentialSource, Provider, Remote, endpoint, is_word, region};
 use super::failure::REQUEST_TIMEOUT;
 use super::transport::Transport;
 
@@ -143,7 +143,7 @@ pub struct Setup {
     pub tls: Option<ClientTls>,
 }
 
-pub struct Client {
+pub struct StoreClient {
     pub store: Box<dyn ObjectStore>,
     pub azure: Option<AzureAccess>,
 }
@@ -160,15 +160,15 @@ impl Setup {
     /// Reads the file with the credentials. Returns an empty text if the source has no such file.
     pub fn read_file(&self) -> Result<String, String> {
         let path = match (&self.remote.source, self.remote.provider) {
-            (Source::File(path), _) => path.as_path(),
-            (Source::Env, Provider::Google) => {
+            (CredentialSource::File(path), _) => path.as_path(),
+            (CredentialSource::Env, Provider::Google) => {
                 let name = "GOOGLE_APPLICATION_CREDENTIALS";
                 if self.env.get(name).is_some_and(|path| path.contains('{') || path.len() > 1024) {
                     return Err(format!("{name} holds a key: set it to the path of a file"));
                 }
                 Path::new(self.env.need(name)?)
             }
-            (Source::Container, Provider::S3) if self.env.get(TASK_PATH).is_none() => {
+            (CredentialSource::Container, Provider::S3) if self.env.get(TASK_PATH).is_none() => {
                 let path = self.env.need(POD_TOKEN)?;
                 if read_small_bytes(Path::new(path))?.iter().any(u8::is_ascii_control) {
                     return Err(format!("{path} has a line end: leave only the token in it"));
@@ -182,9 +182,9 @@ impl Setup {
 
     /// Builds a client from `text`, the contents of the file of credentials. No request is sent
     /// yet.
-    pub fn client(&self, text: &str) -> Result<Client, String> {
+    pub fn client(&self, text: &str) -> Result<StoreClient, String> {
         let keys = match &self.remote.source {
-            Source::File(path) => {
+            CredentialSource::File(path) => {
                 &Variables::of_text(&path.to_string_lossy(), text, self.env.get("AWS_PROFILE"))
             }
             _ => &self.env,
@@ -203,7 +203,7 @@ impl Setup {
         Ok((endpoint, Transport::new(url, self.tls.clone())))
     }
 
-    fn s3(&self, keys: &Variables) -> Result<Client, String> {
+    fn s3(&self, keys: &Variables) -> Result<StoreClient, String> {
         let named = self.remote.region.as_deref().or(self.env.get("AWS_REGION"));
         let region = region(named.unwrap_or("us-east-1"))?;
         let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
@@ -216,7 +216,7 @@ impl Setup {
             .with_retry(retries())
             .with_http_connector(transport);
         let s3 = match self.remote.source {
-            Source::Env | Source::File(_) => {
+            CredentialSource::Env | CredentialSource::File(_) => {
                 let s3 = s3.with_access_key_id(keys.word("AWS_ACCESS_KEY_ID")?);
                 let s3 = s3.with_secret_access_key(keys.need("AWS_SECRET_ACCESS_KEY")?);
                 match keys.get("AWS_SESSION_TOKEN") {
@@ -224,7 +224,7 @@ impl Setup {
                     None => s3,
                 }
             }
-            Source::WebIdentity => {
+            CredentialSource::WebIdentity => {
                 let token = keys.token_file("AWS_WEB_IDENTITY_TOKEN_FILE")?;
                 let session = keys.get("AWS_ROLE_SESSION_NAME").unwrap_or("hutong");
                 let sts = format!("sts.{region}.{domain}");
@@ -233,7 +233,7 @@ impl Setup {
                     .with_config(S3Key::RoleSessionName, session)
                     .with_config(S3Key::StsEndpoint, keys.url("AWS_ENDPOINT_URL_STS", Some(&sts))?)
             }
-            Source::Container => match keys.get(TASK_PATH) {
+            CredentialSource::Container => match keys.get(TASK_PATH) {
                 Some(path) if path.starts_with('/') && path.parse::<hyper::Uri>().is_ok() => {
                     s3.with_config(S3Key::ContainerCredentialsRelativeUri, path)
                 }
@@ -244,15 +244,18 @@ impl Setup {
                         .with_config(S3Key::ContainerAuthorizationTokenFile, keys.need(POD_TOKEN)?)
                 }
             },
-            Source::Instance => {
+            CredentialSource::Instance => {
                 let usual = Some("http://169.254.169.254");
                 s3.with_metadata_endpoint(keys.url("AWS_EC2_METADATA_SERVICE_ENDPOINT", usual)?)
             }
         };
-        Ok(Client { store: Box::new(s3.build().map_err(|error| error.to_string())?), azure: None })
+        Ok(StoreClient {
+            store: Box::new(s3.build().map_err(|error| error.to_string())?),
+            azure: None,
+        })
     }
 
-    fn google(&self, key: &str) -> Result<Client, String> {
+    fn google(&self, key: &str) -> Result<StoreClient, String> {
         let (server, transport) = self.server("storage.googleapis.com")?;
         let mut google = GoogleCloudStorageBuilder::new()
             .with_bucket_name(&self.remote.name)
@@ -263,17 +266,17 @@ impl Setup {
         // instance, and can't be told to ignore the file.
         let login = Path::new(self.env.get("HOME").unwrap_or_default())
             .join(".config/gcloud/application_default_credentials.json");
-        if self.remote.source != Source::Instance {
+        if self.remote.source != CredentialSource::Instance {
             google = google.with_service_account_key(key);
         } else if login.exists() {
             let login = login.display();
             return Err(format!("{login} would replace the instance's account: move it away"));
         }
         let why = "the credentials are no key of a service account: save one as JSON";
-        Ok(Client { store: Box::new(google.build().map_err(|_| why)?), azure: None })
+        Ok(StoreClient { store: Box::new(google.build().map_err(|_| why)?), azure: None })
     }
 
-    fn azure(&self, keys: &Variables) -> Result<Client, String> {
+    fn azure(&self, keys: &Variables) -> Result<StoreClient, String> {
         let name = "AZURE_STORAGE_ACCOUNT";
         let account = keys.word(name).or_else(|why| self.env.word(name).map_err(|_| why))?;
         let domain = keys.get("ENDPOINTSUFFIX").unwrap_or("core.windows.net");
@@ -297,11 +300,11 @@ impl Setup {
         };
         let secrets = ["AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN", "AZURE_CLIENT_SECRET"];
         let (kind, azure) = match (&self.remote.source, secrets.map(|secret| keys.get(secret))) {
-            (Source::Instance, _) => ("managed_identity", azure),
-            (Source::Container, _) => {
+            (CredentialSource::Instance, _) => ("managed_identity", azure),
+            (CredentialSource::Container, _) => {
                 ("managed_identity", azure.with_msi_endpoint(keys.url("IDENTITY_ENDPOINT", None)?))
             }
-            (Source::WebIdentity, _) => {
+            (CredentialSource::WebIdentity, _) => {
                 let token = keys.token_file("AZURE_FEDERATED_TOKEN_FILE")?;
                 ("workload_identity", application(azure)?.with_federated_token_file(token))
             }
@@ -320,7 +323,7 @@ impl Setup {
             credentials: store.credentials().clone(),
             transport,
         });
-        Ok(Client { store: Box::new(store), azure })
+        Ok(StoreClient { store: Box::new(store), azure })
     }
 }
 

@@ -13,8 +13,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use super::failure::{Failure, REQUEST_TIMEOUT, length_to_read, within};
-use super::{Listed, random_name};
+use super::failure::{BucketFailure, REQUEST_TIMEOUT, length_to_read, within};
+use super::{ListedObject, random_name};
 
 /// How many threads make blocking calls to the file system. They start when needed, and end when
 /// idle.
@@ -43,18 +43,23 @@ impl Directory {
         Directory { root: root.into(), threads: Arc::new(Semaphore::new(THREADS_MAX)) }
     }
 
-    pub async fn put(&self, name: String, bytes: Bytes) -> Result<(), Failure> {
+    pub async fn put(&self, name: String, bytes: Bytes) -> Result<(), BucketFailure> {
         let put = self.run(bytes.len(), move |root| {
             let partial = root.join(format!("{PARTIAL}{}", random_name()));
             write(root, &partial, &name, &bytes).inspect_err(|_| _ = fs::remove_file(&partial))
         });
-        put.await?.ok_or_else(|| Failure::Away("it was removed while it was written".into()))
+        put.await?.ok_or_else(|| BucketFailure::Away("it was removed while it was written".into()))
     }
 
-    pub async fn get(&self, name: String, range: Option<Range<u64>>) -> Result<Bytes, Failure> {
+    pub async fn get(
+        &self,
+        name: String,
+        range: Option<Range<u64>>,
+    ) -> Result<Bytes, BucketFailure> {
         let path = self.root.join(&name);
         let found = self.run(0, move |root| fs::metadata(root.join(name))).await?;
-        let size = found.filter(|metadata| metadata.is_file()).ok_or_else(Failure::absent)?.len();
+        let size =
+            found.filter(|metadata| metadata.is_file()).ok_or_else(BucketFailure::absent)?.len();
         let start = range.as_ref().map_or(0, |range| range.start);
         let length = length_to_read(range, size)?;
         let read = self.run(length, move |_| {
@@ -62,11 +67,11 @@ impl Directory {
             File::open(path)?.read_exact_at(&mut bytes, start)?;
             Ok(bytes.into())
         });
-        read.await?.ok_or_else(Failure::absent)
+        read.await?.ok_or_else(BucketFailure::absent)
     }
 
-    pub async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
-        let identity = self.run(0, Identity::of).await?;
+    pub async fn list(&self, folder: &str) -> Result<Vec<ListedObject>, BucketFailure> {
+        let identity = self.run(0, DirectoryIdentity::of).await?;
         let mut listed = Vec::new();
         let mut folders = vec![PathBuf::from(folder)];
         while let Some(next) = folders.pop() {
@@ -86,13 +91,15 @@ impl Directory {
         }
         // A file that vanishes during a listing counts as deleted. But all files vanish when their
         // file system is unmounted.
-        if self.run(0, Identity::of).await? != identity {
-            return Err(Failure::incomplete_listing("the directory was unmounted or replaced"));
+        if self.run(0, DirectoryIdentity::of).await? != identity {
+            return Err(BucketFailure::incomplete_listing(
+                "the directory was unmounted or replaced",
+            ));
         }
         Ok(listed)
     }
 
-    pub async fn delete(&self, name: String) -> Result<(), Failure> {
+    pub async fn delete(&self, name: String) -> Result<(), BucketFailure> {
         let deleted = self.run(0, move |root| {
             fs::remove_file(root.join(&name))?;
             // The object's folders are removed from the innermost on, until one isn't empty.
@@ -108,7 +115,7 @@ impl Directory {
         &self,
         bytes: usize,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
-    ) -> Result<Option<T>, Failure> {
+    ) -> Result<Option<T>, BucketFailure> {
         let root = self.root.clone();
         let done = async {
             let thread = self.threads.clone().acquire_owned().await;
@@ -127,16 +134,16 @@ impl Directory {
 
 /// Tells the bucket's directory from another one at the same path, such as an empty mount point.
 #[derive(PartialEq, Eq)]
-struct Identity {
+struct DirectoryIdentity {
     device: u64,
     inode: u64,
 }
 
-impl Identity {
-    fn of(root: &Path) -> io::Result<Identity> {
+impl DirectoryIdentity {
+    fn of(root: &Path) -> io::Result<DirectoryIdentity> {
         // Only a look inside the directory makes an automounter mount it.
         let metadata = fs::metadata(root.join("."))?;
-        Ok(Identity { device: metadata.dev(), inode: metadata.ino() })
+        Ok(DirectoryIdentity { device: metadata.dev(), inode: metadata.ino() })
     }
 }
 
@@ -151,13 +158,13 @@ fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }
 
-fn failure(error: io::Error) -> Failure {
-    Failure::Refused(match error.kind() {
+fn failure(error: io::Error) -> BucketFailure {
+    BucketFailure::Refused(match error.kind() {
         _ if is_absent(&error) => "the bucket's directory isn't there: create or mount it".into(),
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
             format!("{error}: let this user read and write the bucket's directory")
         }
-        _ => return Failure::Away(format!("{error}: check the bucket's file system")),
+        _ => return BucketFailure::Away(format!("{error}: check the bucket's file system")),
     })
 }
 
@@ -212,7 +219,7 @@ fn remove_abandoned(root: &Path, now: i64) {
 }
 
 /// The objects and the folders that are directly in a folder.
-fn read_folder(root: &Path, folder: &Path) -> io::Result<(Vec<Listed>, Vec<PathBuf>)> {
+fn read_folder(root: &Path, folder: &Path) -> io::Result<(Vec<ListedObject>, Vec<PathBuf>)> {
     let mut files = Vec::new();
     let mut folders = Vec::new();
     for entry in fs::read_dir(root.join(folder))? {
@@ -225,7 +232,7 @@ fn read_folder(root: &Path, folder: &Path) -> io::Result<(Vec<Listed>, Vec<PathB
         let path = folder.join(own);
         match fs::metadata(root.join(&path)) {
             Ok(metadata) if metadata.is_dir() => folders.push(path),
-            Ok(metadata) => files.push(Listed {
+            Ok(metadata) => files.push(ListedObject {
                 name: path.to_string_lossy().into(),
                 bytes: metadata.len(),
                 modified_ms: metadata.mtime() * 1000 + metadata.mtime_nsec() / 1_000_000,

@@ -36,13 +36,13 @@ use address::{Location, check_name};
 use cloud::Cloud;
 use credentials::Variables;
 use directory::Directory;
-pub use failure::Failure;
+pub use failure::BucketFailure;
 use failure::within;
 
 /// An open bucket. Names are relative to the prefix of its address.
 #[derive(Clone)]
 pub struct Bucket {
-    shared: Arc<Shared>,
+    shared: Arc<SharedBucket>,
     /// For how long a blocking call retries its request while the store is busy or unreachable.
     retry_for: Duration,
 }
@@ -54,7 +54,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(4);
 
 /// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct ListedObject {
     /// The object's name relative to the bucket's prefix, and not to the listed folder.
     pub name: String,
     pub bytes: u64,
@@ -67,8 +67,8 @@ pub struct Listed {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub requests: u64,
-    /// The number of failed requests. [`Failure::Missing`] isn't counted, since it is the answer of
-    /// a working store.
+    /// The number of failed requests. [`BucketFailure::Missing`] isn't counted, since it is the
+    /// answer of a working store.
     pub failures: u64,
     pub bytes: u64,
 }
@@ -83,14 +83,14 @@ enum Verb {
 
 const VERBS: [&str; 4] = ["put", "get", "list", "delete"];
 
-enum Store {
+enum BucketBackend {
     Directory(Directory),
     Cloud(Box<Cloud>),
 }
 
-struct Shared {
+struct SharedBucket {
     address: Address,
-    store: Store,
+    store: BucketBackend,
     counts: Mutex<[Counts; 4]>,
     /// The tokio runtime that runs the requests. It is only `None` while the bucket is dropped.
     runtime: Option<Runtime>,
@@ -108,8 +108,10 @@ impl Bucket {
 
     fn open_with(address: &Address, variables: Variables) -> Result<Bucket, String> {
         let store = match &address.0 {
-            Location::Directory(root) => Store::Directory(Directory::new(root)),
-            Location::Cloud(remote) => Store::Cloud(Box::new(Cloud::new(remote, variables)?)),
+            Location::Directory(root) => BucketBackend::Directory(Directory::new(root)),
+            Location::Cloud(remote) => {
+                BucketBackend::Cloud(Box::new(Cloud::new(remote, variables)?))
+            }
         };
         let runtime = Builder::new_multi_thread()
             // With two threads, one can serve requests while the other hashes a large object.
@@ -122,7 +124,7 @@ impl Bucket {
             .enable_all()
             .build()
             .map_err(|error| format!("can't start the threads for {address}: {error}"))?;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedBucket {
             address: address.clone(),
             store,
             counts: Mutex::default(),
@@ -133,7 +135,7 @@ impl Bucket {
 
     /// Whether the bucket is a plain directory, which keeps no checksums of its own.
     pub fn is_directory(&self) -> bool {
-        matches!(self.shared.store, Store::Directory(_))
+        matches!(self.shared.store, BucketBackend::Directory(_))
     }
 
     /// Returns a handle to this bucket whose blocking calls retry for up to a minute. It is for
@@ -145,23 +147,23 @@ impl Bucket {
     /// Stores an object durably. A PUT is only retried if the store has clearly rejected it, since
     /// some stores lose an intact object when a second PUT of it breaks off. After a failure, the
     /// object may still appear.
-    pub fn put(&self, name: &str, bytes: Bytes) -> Result<(), Failure> {
+    pub fn put(&self, name: &str, bytes: Bytes) -> Result<(), BucketFailure> {
         self.retry(Verb::Put, |shared| shared.put(name.into(), bytes.clone()))
     }
 
     /// Reads an object or exactly this range of it, up to 1 GiB.
-    pub fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Failure> {
+    pub fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketFailure> {
         self.retry(Verb::Get, |shared| shared.get(name.into(), range.clone()))
     }
 
     /// Lists all objects in and below a folder, sorted by name. The folder "" is the whole bucket.
     /// A listing is complete, or it is a failure.
-    pub fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
+    pub fn list(&self, folder: &str) -> Result<Vec<ListedObject>, BucketFailure> {
         self.retry(Verb::List, |shared| shared.list(folder.trim_end_matches('/').into()))
     }
 
     /// Deletes an object, if it is there.
-    pub fn delete(&self, name: &str) -> Result<(), Failure> {
+    pub fn delete(&self, name: &str) -> Result<(), BucketFailure> {
         self.retry(Verb::Delete, |shared| shared.delete(name.into()))
     }
 
@@ -170,7 +172,7 @@ impl Bucket {
         &self,
         name: &str,
         bytes: Bytes,
-        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
+        done: impl FnOnce(Result<(), BucketFailure>) + Send + 'static,
     ) {
         self.start_put(name, bytes, Box::new(done));
     }
@@ -180,7 +182,7 @@ impl Bucket {
         &self,
         name: &str,
         range: Option<Range<u64>>,
-        done: impl FnOnce(Result<Bytes, Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Bytes, BucketFailure>) + Send + 'static,
     ) {
         self.start_get(name, range, Box::new(done));
     }
@@ -197,7 +199,7 @@ impl Bucket {
 
     /// Tests the bucket by putting, getting, listing and deleting a small object. The `timeout` is
     /// for all four requests together.
-    pub fn probe(&self, timeout: Duration) -> Result<(), Failure> {
+    pub fn probe(&self, timeout: Duration) -> Result<(), BucketFailure> {
         let shared = self.shared.clone();
         let name = format!("probes/{}", random_name());
         self.wait(async move {
@@ -213,7 +215,7 @@ impl Bucket {
         std::array::from_fn(|at| (VERBS[at], counts[at]))
     }
 
-    fn start<T: 'static>(&self, work: impl Work<T>, done: Done<T>) {
+    fn start<T: 'static>(&self, work: impl BucketWork<T>, done: Done<T>) {
         // Logging is turned off for the request, since `object_store` would log each of its
         // retries.
         let work = work.with_subscriber(Dispatch::none());
@@ -221,11 +223,11 @@ impl Bucket {
         self.shared.runtime.as_ref().expect("the bucket is open").spawn(task);
     }
 
-    fn retry<T: Send + 'static, W: Work<T>>(
+    fn retry<T: Send + 'static, W: BucketWork<T>>(
         &self,
         verb: Verb,
-        request: impl Fn(Arc<Shared>) -> W,
-    ) -> Result<T, Failure> {
+        request: impl Fn(Arc<SharedBucket>) -> W,
+    ) -> Result<T, BucketFailure> {
         let began = Instant::now();
         let mut backoff = BACKOFF_MAX / 16;
         // If the store has never answered, a wrong address is more likely than an outage, and a
@@ -235,8 +237,8 @@ impl Bucket {
         loop {
             match self.wait(request(self.shared.clone())) {
                 result if began.elapsed() >= self.retry_for => return result,
-                Err(Failure::Busy(_)) => {}
-                Err(Failure::Away(_)) if !matches!(verb, Verb::Put) && has_answered() => {}
+                Err(BucketFailure::Busy(_)) => {}
+                Err(BucketFailure::Away(_)) if !matches!(verb, Verb::Put) && has_answered() => {}
                 result => return result,
             }
             std::thread::sleep(backoff);
@@ -244,25 +246,25 @@ impl Bucket {
         }
     }
 
-    fn wait<T: Send + 'static>(&self, work: impl Work<T>) -> Result<T, Failure> {
+    fn wait<T: Send + 'static>(&self, work: impl BucketWork<T>) -> Result<T, BucketFailure> {
         let (sender, receiver) = mpsc::channel();
         self.start(work, Box::new(move |result| _ = sender.send(result)));
         receiver.recv().expect("each request ends")
     }
 }
 
-type Done<T> = Box<dyn FnOnce(Result<T, Failure>) + Send>;
+type Done<T> = Box<dyn FnOnce(Result<T, BucketFailure>) + Send>;
 
-trait Work<T>: Future<Output = Result<T, Failure>> + Send + 'static {}
-impl<T, F: Future<Output = Result<T, Failure>> + Send + 'static> Work<T> for F {}
+trait BucketWork<T>: Future<Output = Result<T, BucketFailure>> + Send + 'static {}
+impl<T, F: Future<Output = Result<T, BucketFailure>> + Send + 'static> BucketWork<T> for F {}
 
-impl Shared {
-    async fn put(self: Arc<Self>, name: String, bytes: Bytes) -> Result<(), Failure> {
+impl SharedBucket {
+    async fn put(self: Arc<Self>, name: String, bytes: Bytes) -> Result<(), BucketFailure> {
         let length = bytes.len();
         let result = match (check_name(&name), &self.store) {
-            (Err(why), _) => Err(Failure::Refused(why)),
-            (_, Store::Directory(directory)) => directory.put(name.clone(), bytes).await,
-            (_, Store::Cloud(cloud)) => cloud.put(&name, bytes).await,
+            (Err(why), _) => Err(BucketFailure::Refused(why)),
+            (_, BucketBackend::Directory(directory)) => directory.put(name.clone(), bytes).await,
+            (_, BucketBackend::Cloud(cloud)) => cloud.put(&name, bytes).await,
         };
         self.finish(Verb::Put, &name, length, result)
     }
@@ -271,55 +273,55 @@ impl Shared {
         self: Arc<Self>,
         name: String,
         range: Option<Range<u64>>,
-    ) -> Result<Bytes, Failure> {
+    ) -> Result<Bytes, BucketFailure> {
         // An HTTP request can't express an empty range.
         if range.as_ref().is_some_and(Range::is_empty) {
             return Ok(Bytes::new());
         }
         let result = match (check_name(&name), &self.store) {
-            (Err(why), _) => Err(Failure::Refused(why)),
-            (_, Store::Directory(directory)) => directory.get(name.clone(), range).await,
-            (_, Store::Cloud(cloud)) => cloud.get(&name, range).await,
+            (Err(why), _) => Err(BucketFailure::Refused(why)),
+            (_, BucketBackend::Directory(directory)) => directory.get(name.clone(), range).await,
+            (_, BucketBackend::Cloud(cloud)) => cloud.get(&name, range).await,
         };
         self.finish(Verb::Get, &name, result.as_ref().map_or(0, Bytes::len), result)
     }
 
-    async fn list(self: Arc<Self>, folder: String) -> Result<Vec<Listed>, Failure> {
+    async fn list(self: Arc<Self>, folder: String) -> Result<Vec<ListedObject>, BucketFailure> {
         let result = match (check_name(&folder), &self.store) {
-            (Err(why), _) if !folder.is_empty() => Err(Failure::Refused(why)),
-            (_, Store::Directory(directory)) => directory.list(&folder).await,
-            (_, Store::Cloud(cloud)) => cloud.list(&folder).await,
+            (Err(why), _) if !folder.is_empty() => Err(BucketFailure::Refused(why)),
+            (_, BucketBackend::Directory(directory)) => directory.list(&folder).await,
+            (_, BucketBackend::Cloud(cloud)) => cloud.list(&folder).await,
         };
         let mut listed = self.finish(Verb::List, &folder, 0, result)?;
         listed.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(listed)
     }
 
-    async fn delete(self: Arc<Self>, name: String) -> Result<(), Failure> {
+    async fn delete(self: Arc<Self>, name: String) -> Result<(), BucketFailure> {
         let result = match (check_name(&name), &self.store) {
-            (Err(why), _) => Err(Failure::Refused(why)),
-            (_, Store::Directory(directory)) => directory.delete(name.clone()).await,
-            (_, Store::Cloud(cloud)) => cloud.delete(&name).await,
+            (Err(why), _) => Err(BucketFailure::Refused(why)),
+            (_, BucketBackend::Directory(directory)) => directory.delete(name.clone()).await,
+            (_, BucketBackend::Cloud(cloud)) => cloud.delete(&name).await,
         };
         match self.finish(Verb::Delete, &name, 0, result) {
-            Err(Failure::Missing(_)) => Ok(()),
+            Err(BucketFailure::Missing(_)) => Ok(()),
             other => other,
         }
     }
 
     /// Puts, gets, lists and deletes a small object. `verb` always names the running request, so
     /// that the caller can say which one has timed out.
-    async fn probe(self: &Arc<Self>, name: &str, verb: &mut Verb) -> Result<(), Failure> {
+    async fn probe(self: &Arc<Self>, name: &str, verb: &mut Verb) -> Result<(), BucketFailure> {
         let lost = |verb| {
             let why = "the store doesn't show what was just put there: check --bucket-endpoint";
-            Err(self.named(verb, name, Failure::Refused(why.into())))
+            Err(self.named(verb, name, BucketFailure::Refused(why.into())))
         };
         self.clone().put(name.into(), Bytes::from_static(b"hutong")).await?;
         let read = async {
             *verb = Verb::Get;
             match self.clone().get(name.into(), Some(2..5)).await {
                 Ok(bytes) if bytes == "ton" => {}
-                Ok(_) | Err(Failure::Missing(_)) => return lost(Verb::Get),
+                Ok(_) | Err(BucketFailure::Missing(_)) => return lost(Verb::Get),
                 Err(failure) => return Err(failure),
             }
             *verb = Verb::List;
@@ -338,25 +340,25 @@ impl Shared {
         verb: Verb,
         name: &str,
         bytes: usize,
-        result: Result<T, Failure>,
-    ) -> Result<T, Failure> {
+        result: Result<T, BucketFailure>,
+    ) -> Result<T, BucketFailure> {
         let result = result.map_err(|failure| self.named(verb, name, failure));
         let counts = &mut self.counts.lock().expect("counting doesn't panic")[verb as usize];
         counts.requests += 1;
         match result {
             Ok(_) => counts.bytes += bytes as u64,
-            Err(Failure::Missing(_)) => {}
+            Err(BucketFailure::Missing(_)) => {}
             Err(_) => counts.failures += 1,
         }
         result
     }
 
-    fn named(&self, verb: Verb, name: &str, failure: Failure) -> Failure {
+    fn named(&self, verb: Verb, name: &str, failure: BucketFailure) -> BucketFailure {
         failure.after(&format!("can't {} {}/{name}", VERBS[verb as usize], self.address))
     }
 }
 
-impl Drop for Shared {
+impl Drop for SharedBucket {
     fn drop(&mut self) {
         // The threads aren't awaited: this code may run on one of them, and another may hang on a
         // dead network file system.

@@ -10,14 +10,14 @@ use kafka_protocol::messages::ListTransactionsRequest;
 
 use super::cluster_cmd::query::query_state;
 use super::output::{human_bytes, plural, print};
-use super::progress::Progress;
+use super::progress::ProgressLine;
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::Endpoint;
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::login::{Login, LoginArgs};
 use hutong_client::transaction::ids;
-use hutong_node::backup::{Backup, COMMIT_PAUSE, COMMIT_TIMEOUT, Committed, Copied, Limits};
+use hutong_node::backup::{Backup, BackupResult, COMMIT_PAUSE, COMMIT_TIMEOUT, Committed, Limits};
 use hutong_node::config::ByteSize;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units::seconds;
@@ -105,7 +105,7 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
         true => Ok(Committed::new()),
         false => committed(args, &login, &cluster_id),
     };
-    let mut shown = Progress::new();
+    let mut shown = ProgressLine::new();
     let mut progress = |bytes| shown.show(|| format!("{} read", human_bytes(bytes)));
     let copied = backup.carry_out(limits, &mut committed, &mut progress)?;
     print(&summary(args, &copied))?;
@@ -129,7 +129,7 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
 
 /// Names the consumer groups and transactional ids that only other nodes have. The copy has no
 /// trace of them, so the cluster is asked.
-fn lacking_ids(args: &BackupArgs, login: &Login, copied: &Copied) -> String {
+fn lacking_ids(args: &BackupArgs, login: &Login, copied: &BackupResult) -> String {
     let mut text = format!(
         "not all is in it: other nodes alone have {} of the {} journals that store consumer groups \
          and transactional ids, so copy these nodes as well\n",
@@ -209,7 +209,7 @@ pub(super) const NEEDS_BUCKET: &str = "not all is in it: old records are in the 
     until hutong.bucket.grace.ms after the cluster has deleted or repacked them\n";
 
 /// The lines that report a finished copy: its contents, and what it lacks.
-fn summary(args: &BackupArgs, copied: &Copied) -> String {
+fn summary(args: &BackupArgs, copied: &BackupResult) -> String {
     let to = args.to.display();
     let settled = match copied.dense_files {
         0 => String::new(),

@@ -10,7 +10,7 @@ use crate::cli::output::{human_age, human_bytes, or_dash, print, print_json_arra
 use hutong_client::clients::{clients, library};
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::connection::check;
-use hutong_protocol::kafka::client_fields::{Client, Identity, TopicUse};
+use hutong_protocol::kafka::client_fields::{ClientIdentity, DescribedClient, TopicUse};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::names::USER_PREFIX;
 
@@ -34,7 +34,7 @@ pub struct ClientArgs {
 
 #[derive(Debug, Subcommand)]
 enum ClientCommand {
-    List(ListArgs),
+    List(ClientListArgs),
 }
 
 #[derive(Debug, Args)]
@@ -51,7 +51,7 @@ enum ClientCommand {
                   hutong client list --topic orders\n  \
                   hutong client list --for-user alice --json"
 )]
-struct ListArgs {
+struct ClientListArgs {
     /// Only the clients that write or read this topic
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
@@ -69,7 +69,7 @@ pub fn run(args: &ClientArgs) -> Result<()> {
     list(&mut args.connect.connect()?, list_args)
 }
 
-fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
+fn list(cluster: &mut Cluster, args: &ClientListArgs) -> Result<()> {
     let user = args.for_user.as_deref().map(|user| user.strip_prefix(USER_PREFIX).unwrap_or(user));
     let found = clients(cluster, args.topic.as_deref(), user)?;
     let problem = found.problem();
@@ -95,7 +95,7 @@ fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
 }
 
 /// A row for each topic of a client, or one without a topic.
-fn rows(client: &Client) -> Vec<Vec<String>> {
+fn rows(client: &DescribedClient) -> Vec<Vec<String>> {
     let row = |more: &[String]| [&client_cells(client)[..], more].concat();
     let writes = client.writes.iter().map(|used| ("writes", used));
     let uses = writes.chain(client.reads.iter().map(|used| ("reads", used)));
@@ -112,9 +112,9 @@ fn rows(client: &Client) -> Vec<Vec<String>> {
     rows
 }
 
-fn client_cells(Client { identity, connections, .. }: &Client) -> [String; 5] {
+fn client_cells(DescribedClient { identity, connections, .. }: &DescribedClient) -> [String; 5] {
     let cell = |text: &str| or_dash(Some(printable(text)).filter(|text| !text.is_empty()));
-    let Identity { client_id, user, address, .. } = identity;
+    let ClientIdentity { client_id, user, address, .. } = identity;
     [cell(client_id), cell(user), cell(address), cell(&library(identity)), connections.to_string()]
 }
 
@@ -123,7 +123,7 @@ fn topic_cells(used: &TopicUse) -> [String; 3] {
     [format!("{}/s", human_bytes(used.bytes_per_second)), human_bytes(used.bytes), or_dash(last)]
 }
 
-fn to_json(client: &Client) -> Value {
+fn to_json(client: &DescribedClient) -> Value {
     let of_topic = |used: &TopicUse| {
         with_counts(json!({ "topic": used.topic, "deleted": used.is_deleted }), used)
     };
@@ -134,7 +134,7 @@ fn to_json(client: &Client) -> Value {
     json
 }
 
-fn client_json(Client { identity, connections, .. }: &Client) -> Value {
+fn client_json(DescribedClient { identity, connections, .. }: &DescribedClient) -> Value {
     let is_named = !identity.library.is_empty();
     json!({
         "client_id": identity.client_id,
@@ -154,10 +154,10 @@ fn with_counts(mut json: Value, used: &TopicUse) -> Value {
 }
 
 /// A client, and what it has written to one topic.
-pub type Producer<'a> = (&'a Client, &'a TopicUse);
+pub type ProducingClient<'a> = (&'a DescribedClient, &'a TopicUse);
 
 /// The producers of a topic as a table, if there are any.
-pub fn producers_to_text(producers: &[Producer<'_>]) -> String {
+pub fn producers_to_text(producers: &[ProducingClient<'_>]) -> String {
     if producers.is_empty() {
         return String::new();
     }
@@ -168,6 +168,6 @@ pub fn producers_to_text(producers: &[Producer<'_>]) -> String {
 }
 
 /// The producers of a topic as an array.
-pub fn producers_to_json(producers: &[Producer<'_>]) -> Value {
+pub fn producers_to_json(producers: &[ProducingClient<'_>]) -> Value {
     producers.iter().map(|(client, used)| with_counts(client_json(client), used)).collect()
 }

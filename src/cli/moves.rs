@@ -9,8 +9,8 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use super::output::{human_bytes, plural, print};
 use hutong_client::cluster::{Cluster, topic};
 use hutong_client::records::leaders::TopicIds;
-use hutong_client::topic::moves::{self, Moves, Partition, Place};
-use hutong_protocol::kafka::move_fields::{Listed, Listing, Progress};
+use hutong_client::topic::moves::{self, MovedPartition, Moves, PartitionPlace};
+use hutong_protocol::kafka::move_fields::{ListedMove, Listing, MoveProgress};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::moves::Obstacle;
 use hutong_protocol::model::text::printable;
@@ -24,10 +24,10 @@ const DELETED: &str = "its topic was deleted";
 const REPLACED: &str = "another move has taken its place";
 
 /// The moves that a command has begun.
-pub struct Watch<Goal> {
+pub struct MoveWatch<Goal> {
     /// The target group of each move that isn't over. A move lasts until its target group has its
     /// planned voters, too.
-    targets: BTreeMap<Partition, RaftGroupId>,
+    targets: BTreeMap<MovedPartition, RaftGroupId>,
     /// The ids that the topics had before the moves began.
     ids: TopicIds,
     /// Whether a partition is where the command wants it. Its target group may get other nodes
@@ -35,12 +35,12 @@ pub struct Watch<Goal> {
     is_in_place: Goal,
 }
 
-impl<Goal: Fn(&Partition, &Place) -> bool> Watch<Goal> {
+impl<Goal: Fn(&MovedPartition, &PartitionPlace) -> bool> MoveWatch<Goal> {
     /// Begins to watch partitions whose moves the controller has just confirmed. A move may be over
     /// by now, or another one may have taken its place.
     pub fn begin(
         cluster: &mut Cluster,
-        partitions: &BTreeSet<Partition>,
+        partitions: &BTreeSet<MovedPartition>,
         ids: TopicIds,
         is_in_place: Goal,
     ) -> Result<Self> {
@@ -48,8 +48,8 @@ impl<Goal: Fn(&Partition, &Place) -> bool> Watch<Goal> {
         let (mut targets, mut over) = (BTreeMap::new(), Vec::new());
         for partition in partitions {
             match listed.get(partition) {
-                Some(Listed::Moving { to, .. }) => _ = targets.insert(partition.clone(), *to),
-                Some(Listed::Cancelled(why)) => bail!(cancelled(partition, why)),
+                Some(ListedMove::Moving { to, .. }) => _ = targets.insert(partition.clone(), *to),
+                Some(ListedMove::Cancelled(why)) => bail!(cancelled(partition, why)),
                 _ => over.push(partition),
             }
         }
@@ -63,7 +63,7 @@ impl<Goal: Fn(&Partition, &Place) -> bool> Watch<Goal> {
                 ensure!(is_in_place(partition, place), cancelled(partition, REPLACED));
             }
         }
-        Ok(Watch { targets, ids, is_in_place })
+        Ok(MoveWatch { targets, ids, is_in_place })
     }
 
     /// How many of the moves aren't over.
@@ -120,14 +120,16 @@ impl<Goal: Fn(&Partition, &Place) -> bool> Watch<Goal> {
     ) -> Result<Moves> {
         cluster.turn_to_up_to_date()?;
         let mut listed = moves::list(cluster, Listing::WithCancelled)?;
-        let is_moving = |partition: &Partition, target: &RaftGroupId| match listed.get(partition) {
-            Some(Listed::Moving { to, .. }) => to == target,
-            _ => false,
-        };
+        let is_moving =
+            |partition: &MovedPartition, target: &RaftGroupId| match listed.get(partition) {
+                Some(ListedMove::Moving { to, .. }) => to == target,
+                _ => false,
+            };
         let over = self.targets.iter().filter(|(partition, target)| !is_moving(partition, target));
         let places = places_of(cluster, &self.ids, over.map(|(partition, _)| partition))?;
-        let is_over = |partition: &Partition, target: &mut RaftGroupId| {
-            let awaits_voters = |place: &Place| place.group == *target && place.is_reassigned;
+        let is_over = |partition: &MovedPartition, target: &mut RaftGroupId| {
+            let awaits_voters =
+                |place: &PartitionPlace| place.group == *target && place.is_reassigned;
             !is_moving(partition, target) && !places.get(partition).is_some_and(awaits_voters)
         };
         for (partition, target) in self.targets.extract_if(.., is_over) {
@@ -139,12 +141,12 @@ impl<Goal: Fn(&Partition, &Place) -> bool> Watch<Goal> {
                     misplaced(&partition, place)
                 }
                 (None, _) => cancelled(&partition, DELETED),
-                (_, Some(Listed::Cancelled(why))) => cancelled(&partition, why),
+                (_, Some(ListedMove::Cancelled(why))) => cancelled(&partition, why),
                 _ => cancelled(&partition, REPLACED),
             });
         }
         listed.retain(|partition, listed| {
-            self.targets.contains_key(partition) && matches!(listed, Listed::Moving { .. })
+            self.targets.contains_key(partition) && matches!(listed, ListedMove::Moving { .. })
         });
         if with_progress {
             moves::add_progress(cluster, &mut listed)?;
@@ -171,8 +173,8 @@ impl<Goal: Fn(&Partition, &Place) -> bool> Watch<Goal> {
 fn places_of<'a>(
     cluster: &mut Cluster,
     ids: &TopicIds,
-    partitions: impl Iterator<Item = &'a Partition>,
-) -> Result<BTreeMap<Partition, Place>> {
+    partitions: impl Iterator<Item = &'a MovedPartition>,
+) -> Result<BTreeMap<MovedPartition, PartitionPlace>> {
     let mut places = moves::places(cluster, partitions)?;
     places.retain(|(name, _), place| ids.get(&topic(name)) == Some(&place.topic_id));
     Ok(places)
@@ -191,7 +193,10 @@ pub fn all_accepted(topic: &str, outcomes: Vec<(i32, Result<()>)>) -> Result<()>
     }
 }
 
-fn misplaced(partition: &Partition, Place { group, replicas, .. }: &Place) -> String {
+fn misplaced(
+    partition: &MovedPartition,
+    PartitionPlace { group, replicas, .. }: &PartitionPlace,
+) -> String {
     format!(
         "{} has moved to Raft group {group}, whose nodes have changed meanwhile: it has {} on the \
          brokers {replicas:?}, so move it again",
@@ -200,12 +205,12 @@ fn misplaced(partition: &Partition, Place { group, replicas, .. }: &Place) -> St
     )
 }
 
-fn cancelled(partition: &Partition, why: impl Display) -> String {
+fn cancelled(partition: &MovedPartition, why: impl Display) -> String {
     format!("the move of {} was cancelled, because {why}", name(partition))
 }
 
 /// A partition as Kafka writes it: `topic-0`.
-fn name((topic, number): &Partition) -> String {
+fn name((topic, number): &MovedPartition) -> String {
     format!("{}-{number}", printable(topic))
 }
 
@@ -213,18 +218,18 @@ fn name((topic, number): &Partition) -> String {
 fn summary_of_copies(left: &Moves) -> String {
     let known = || {
         left.iter().filter_map(|(partition, listed)| match listed {
-            Listed::Moving { progress, .. } => Some((partition, (*progress)?)),
+            ListedMove::Moving { progress, .. } => Some((partition, (*progress)?)),
             _ => None,
         })
     };
     let bytes = human_bytes(known().map(|(_, progress)| progress.bytes_left).sum());
-    let waits = known().find_map(|(partition, Progress { obstacle, .. })| {
+    let waits = known().find_map(|(partition, MoveProgress { obstacle, .. })| {
         let obstacle = obstacle.filter(|obstacle| *obstacle != Obstacle::Turn)?;
         Some(format!("; {} waits, because {obstacle}", name(partition)))
     });
     let count = plural(left.len(), "partition");
     let silent =
-        left.iter().find(|(_, listed)| matches!(listed, Listed::Moving { progress: None, .. }));
+        left.iter().find(|(_, listed)| matches!(listed, ListedMove::Moving { progress: None, .. }));
     let progress = match silent {
         Some((partition, _)) => {
             format!("and the leader of {} hasn't reported on it", name(partition))

@@ -14,15 +14,15 @@ const PERIOD: Duration = Duration::from_millis(200);
 static IS_SHOWN: AtomicBool = AtomicBool::new(false);
 
 /// The progress line of one piece of work. The line vanishes when this value is dropped.
-pub struct Progress {
+pub struct ProgressLine {
     /// When the progress line is next drawn. `None` if standard error is no terminal.
     next: Option<Instant>,
 }
 
-impl Progress {
+impl ProgressLine {
     /// Starts the progress line for work that begins now.
-    pub fn new() -> Progress {
-        Progress { next: stderr().is_terminal().then(|| Instant::now() + FIRST_AFTER) }
+    pub fn new() -> ProgressLine {
+        ProgressLine { next: stderr().is_terminal().then(|| Instant::now() + FIRST_AFTER) }
     }
 
     /// Draws the progress line with this text, unless it was drawn a moment ago.
@@ -35,7 +35,7 @@ impl Progress {
     }
 }
 
-impl Drop for Progress {
+impl Drop for ProgressLine {
     fn drop(&mut self) {
         clear();
     }

@@ -36,7 +36,7 @@ pub struct QuotaArgs {
 #[derive(Debug, Subcommand)]
 enum QuotaCommand {
     Set(SetArgs),
-    List(ListArgs),
+    List(QuotaListArgs),
     Remove(RemoveArgs),
 }
 
@@ -103,7 +103,7 @@ struct SetArgs {
     long_about = "List all quotas, or those that name a user, a client id or an address.\n\n\
                   Examples:\n\n  hutong quota list\n  hutong quota list --for-user alice --json"
 )]
-struct ListArgs {
+struct QuotaListArgs {
     #[command(flatten)]
     whom: Whom,
     /// Print JSON: an array of entities with their quotas; the name of a default is null
@@ -157,7 +157,7 @@ fn set(cluster: &mut Cluster, SetArgs { whom, rates }: &SetArgs) -> Result<()> {
     )
 }
 
-fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
+fn list(cluster: &mut Cluster, args: &QuotaListArgs) -> Result<()> {
     let mut all = access::quotas(cluster)?;
     let asked = args.whom.entity();
     all.retain(|entity, _| asked.iter().all(|(kind, name)| entity.get(kind) == Some(name)));

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::http::Method;
 
-use crate::schemas::{Failure, Http, Registry, read_answer};
+use crate::schemas::{Http, Registry, RegistryFailure, read_answer};
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_client::login::{RegistryLogin, RegistryProperties};
@@ -213,7 +213,7 @@ fn of_dev_broker(connect: &ConnectArgs, cluster: Option<&mut Cluster>) -> Result
     let cluster_id = metadata.with_context(start)?.cluster_id;
     let remote = Remote { http: Http::new(DEV_URL, None, true), timeout: connect.timeout() };
     let owner = match remote.registry().get::<Value>("/v1/metadata/id") {
-        Err(Failure::Unreachable(why)) => bail!("{why}; {}", start()),
+        Err(RegistryFailure::Unreachable(why)) => bail!("{why}; {}", start()),
         answer => answer.unwrap_or_default(),
     };
     let owner = owner["scope"]["clusters"]["kafka-cluster"].as_str();
@@ -236,7 +236,7 @@ impl Remote {
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, RegistryFailure> {
         read_answer(self.http.send(method, path, body, Instant::now() + self.timeout))
     }
 
@@ -244,20 +244,20 @@ impl Remote {
     fn greet(&self) -> Result<()> {
         let url = self.http.url();
         match self.registry().get::<Vec<String>>("/schemas/types") {
-            Err(Failure::Unreachable(why)) if why.contains("UnknownIssuer") => {
+            Err(RegistryFailure::Unreachable(why)) if why.contains("UnknownIssuer") => {
                 Err(anyhow!("{why}; name the registry's CA with --registry-ca"))
             }
-            Err(Failure::Unreachable(why)) if why.contains("CertificateRequired") => {
+            Err(RegistryFailure::Unreachable(why)) if why.contains("CertificateRequired") => {
                 Err(anyhow!("{why}; give a client certificate with --registry-certificate"))
             }
-            Err(Failure::Unreachable(why)) => Err(anyhow!("{why}; check its URL")),
-            Err(failure @ Failure::Refused { status: 401, .. }) => Err(anyhow!(
+            Err(RegistryFailure::Unreachable(why)) => Err(anyhow!("{why}; check its URL")),
+            Err(failure @ RegistryFailure::Refused { status: 401, .. }) => Err(anyhow!(
                 "the registry at {url} takes no request with this login: {failure}; put a user \
                  into its URL, or send it the brokers' login with --registry-same-login"
             )),
-            Err(failure @ Failure::Unusable(_)) => Err(anyhow!("{url}: {failure}")),
+            Err(failure @ RegistryFailure::Unusable(_)) => Err(anyhow!("{url}: {failure}")),
             // Old registries lack this path, and a login may lack the right for it.
-            Ok(_) | Err(Failure::Refused { .. }) => Ok(()),
+            Ok(_) | Err(RegistryFailure::Refused { .. }) => Ok(()),
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::connection::check;
 use crate::quorum::node_of;
 use hutong_protocol::kafka::client_fields::{
-    Client, ClientPage, Identity, TopicUse, WantedClients,
+    ClientIdentity, ClientPage, DescribedClient, TopicUse, WantedClients,
 };
 use hutong_protocol::security::acl::Operation;
 
@@ -18,9 +18,9 @@ const FENCED_FROM: i16 = 2;
 
 /// The clients of a cluster.
 #[derive(Debug, Default)]
-pub struct Clients {
+pub struct ClusterClients {
     /// In the order of their client ids. All connections with one identity are one client.
-    pub all: Vec<Client>,
+    pub all: Vec<DescribedClient>,
     /// For each node that hasn't listed all its clients: which are left out, and why.
     left_out: Vec<String>,
     /// Whether one of those nodes is running, so that it may serve clients.
@@ -41,7 +41,7 @@ pub enum Unlisted {
     NotOffered,
 }
 
-impl Clients {
+impl ClusterClients {
     /// A sentence that names the nodes and shards whose clients are missing, if there are any.
     pub fn problem(&self) -> Option<String> {
         (!self.left_out.is_empty())
@@ -53,19 +53,26 @@ impl Clients {
 ///
 /// # Errors
 /// [`Unlisted`], or the first broker has failed.
-pub fn clients(cluster: &mut Cluster, topic: Option<&str>, user: Option<&str>) -> Result<Clients> {
+pub fn clients(
+    cluster: &mut Cluster,
+    topic: Option<&str>,
+    user: Option<&str>,
+) -> Result<ClusterClients> {
     let topic = topic.map(str::to_owned);
     let user = user.map(str::to_owned);
     add_up(cluster, &WantedClients { topic, user, from: 0 }, Sum::default())
 }
 
 /// Like [`clients`], but only with what their open connections have done.
-pub(crate) fn connected_clients(cluster: &mut Cluster, topic: Option<&str>) -> Result<Clients> {
+pub(crate) fn connected_clients(
+    cluster: &mut Cluster,
+    topic: Option<&str>,
+) -> Result<ClusterClients> {
     let wanted = WantedClients { topic: topic.map(str::to_owned), ..WantedClients::default() };
     add_up(cluster, &wanted, Sum { skips_departed: true, ..Sum::default() })
 }
 
-fn add_up(cluster: &mut Cluster, wanted: &WantedClients, mut sum: Sum) -> Result<Clients> {
+fn add_up(cluster: &mut Cluster, wanted: &WantedClients, mut sum: Sum) -> Result<ClusterClients> {
     let mut brokers = describe(cluster)?.brokers;
     brokers.sort_by_key(|broker| *broker.broker_id);
     // The metadata gives the brokers' addresses. It is only requested if that is needed, because a
@@ -105,7 +112,7 @@ fn add_up(cluster: &mut Cluster, wanted: &WantedClients, mut sum: Sum) -> Result
         format!("of node {node}, which is down or lacks the listener that is used here")
     }));
     let all = sum.clients.into_values().map(with_each_topic_once).collect();
-    Ok(Clients { all, left_out, lacks_running_node })
+    Ok(ClusterClients { all, left_out, lacks_running_node })
 }
 
 /// Asks for all brokers, also for those that are down. It checks the user's right, since each
@@ -126,7 +133,7 @@ fn describe(cluster: &mut Cluster) -> Result<DescribeClusterResponse> {
 /// The answers so far.
 #[derive(Default)]
 struct Sum {
-    clients: BTreeMap<Identity, Client>,
+    clients: BTreeMap<ClientIdentity, DescribedClient>,
     /// The nodes that the cluster has, according to these answers.
     nodes: BTreeSet<i32>,
     /// Whether the clients that have disconnected are left out.
@@ -148,7 +155,7 @@ impl Sum {
         Ok(())
     }
 
-    fn add(&mut self, mut client: Client) {
+    fn add(&mut self, mut client: DescribedClient) {
         if self.skips_departed && client.connections == 0 {
             return;
         }
@@ -164,7 +171,7 @@ impl Sum {
 }
 
 /// Sorts a client's topics by name, and adds up what its connections have done with each.
-fn with_each_topic_once(mut client: Client) -> Client {
+fn with_each_topic_once(mut client: DescribedClient) -> DescribedClient {
     for uses in [&mut client.writes, &mut client.reads] {
         uses.sort_by(|left, right| topic_of(left).cmp(&topic_of(right)));
         uses.dedup_by(|more, sum| {
@@ -185,6 +192,6 @@ fn topic_of(used: &TopicUse) -> (&str, bool) {
 }
 
 /// The name and the version of a client's library. It is empty if the client hasn't named one.
-pub fn library(identity: &Identity) -> String {
+pub fn library(identity: &ClientIdentity) -> String {
     format!("{} {}", identity.library, identity.version).trim().to_owned()
 }

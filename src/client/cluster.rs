@@ -386,4 +386,4 @@ pub fn topic(name: &str) -> TopicName {
 }
 
 /// A partition, by its topic and its number.
-pub type Key = (TopicName, i32);
+pub type PartitionName = (TopicName, i32);

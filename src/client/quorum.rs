@@ -42,12 +42,12 @@ pub struct Led {
     /// The index of the last entry in the leader's journal.
     pub last: i64,
     /// The group's replicas, in the order of their nodes.
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<QuorumReplica>,
 }
 
 /// One replica of a Raft group, as the group's leader sees it.
 #[derive(Debug)]
-pub struct Replica {
+pub struct QuorumReplica {
     pub node: i32,
     pub broker: i32,
     /// Whether the replica is a voter, and not a learner.
@@ -65,7 +65,7 @@ pub struct Replica {
 
 impl Led {
     /// How many entries a replica lacks compared to the leader, if that is known.
-    pub fn lag(&self, replica: &Replica) -> Option<i64> {
+    pub fn lag(&self, replica: &QuorumReplica) -> Option<i64> {
         // A replica that needs a snapshot may have lost entries that it once had.
         let end = replica.end.filter(|end| replica.snapshot.is_none() || *end < self.last);
         end.map(|end| (self.last - end).max(0))
@@ -81,7 +81,7 @@ impl Led {
     }
 }
 
-impl Replica {
+impl QuorumReplica {
     /// Whether the replica is still being copied: it is a learner, or needs a snapshot.
     pub fn is_installing(&self) -> bool {
         !self.votes || self.snapshot.is_some()
@@ -89,7 +89,7 @@ impl Replica {
 }
 
 /// The replicas of the groups that have a leader.
-pub fn replicas(groups: &[Group]) -> impl Iterator<Item = &Replica> {
+pub fn replicas(groups: &[Group]) -> impl Iterator<Item = &QuorumReplica> {
     groups.iter().filter_map(|group| group.led.as_ref()).flat_map(|led| &led.replicas)
 }
 
@@ -102,7 +102,7 @@ pub fn lag_of(groups: &[Group], node: i32) -> Option<NodeLag> {
 }
 
 /// The progress of these replicas' snapshots together.
-pub fn snapshots_of<'a>(replicas: impl Iterator<Item = &'a Replica>) -> SnapshotProgress {
+pub fn snapshots_of<'a>(replicas: impl Iterator<Item = &'a QuorumReplica>) -> SnapshotProgress {
     let mut sum = SnapshotProgress { bytes: 0, bytes_max: 0 };
     for snapshot in replicas.filter_map(|replica| replica.snapshot) {
         sum.bytes = sum.bytes.saturating_add(snapshot.bytes);
@@ -183,7 +183,7 @@ fn led(told: &PartitionData) -> Led {
     let heard = |state: &ReplicaState| {
         *state.replica_id == leader || state.last_fetch_timestamp >= (now - HEARD_MS).max(0)
     };
-    let replica = |(state, votes): (&ReplicaState, bool)| Replica {
+    let replica = |(state, votes): (&ReplicaState, bool)| QuorumReplica {
         node: node_of(*state.replica_id),
         broker: *state.replica_id,
         votes,
@@ -192,7 +192,7 @@ fn led(told: &PartitionData) -> Led {
         snapshot: SnapshotProgress::of(state),
         behind: ReplicaLag::of(state),
     };
-    let mut replicas: Vec<Replica> = states.map(replica).collect();
+    let mut replicas: Vec<QuorumReplica> = states.map(replica).collect();
     replicas.sort_by_key(|replica| replica.broker);
     Led {
         leader,

@@ -129,7 +129,7 @@ pub fn describe(
     cluster: &mut Cluster,
     all: &[Of<'_>],
 ) -> Result<Vec<(String, Result<Vec<Described>>)>> {
-    ask(cluster, all, None, Wanted::WithEffect)
+    ask(cluster, all, None, WhichSettings::WithEffect)
 }
 
 /// Like [`describe`], but only for the settings that somebody has set. That costs far less.
@@ -137,7 +137,7 @@ pub(crate) fn describe_set(
     cluster: &mut Cluster,
     all: &[Of<'_>],
 ) -> Result<Vec<(String, Result<Vec<Described>>)>> {
-    ask(cluster, all, None, Wanted::Set)
+    ask(cluster, all, None, WhichSettings::Set)
 }
 
 /// Reads the settings that each resource has of its own, and doesn't inherit. All resources must be
@@ -196,12 +196,12 @@ pub(crate) fn values(
     all: &[Of<'_>],
     names: Option<&[&str]>,
 ) -> Result<BTreeMap<String, Result<Vec<Described>>>> {
-    ask(cluster, all, names, Wanted::All).map(BTreeMap::from_iter)
+    ask(cluster, all, names, WhichSettings::All).map(BTreeMap::from_iter)
 }
 
 /// Which settings of a resource are read.
 #[derive(Clone, Copy, PartialEq)]
-enum Wanted {
+enum WhichSettings {
     All,
     /// Those that have an effect, or are set.
     WithEffect,
@@ -212,13 +212,14 @@ fn ask(
     cluster: &mut Cluster,
     all: &[Of<'_>],
     names: Option<&[&str]>,
-    wanted: Wanted,
+    wanted: WhichSettings,
 ) -> Result<Vec<(String, Result<Vec<Described>>)>> {
     let keys = names.map(|names| Vec::from_iter(names.iter().map(|name| text(name))));
     let mut found = Vec::new();
     // The documentation says which settings have no effect. It is most of a response, and the same
     // for all resources of a kind, so it is only requested until one has been described.
-    let (mut idle, mut needs_documentation) = (BTreeSet::new(), wanted == Wanted::WithEffect);
+    let (mut idle, mut needs_documentation) =
+        (BTreeSet::new(), wanted == WhichSettings::WithEffect);
     for some in all.chunks(RESOURCES_PER_REQUEST) {
         let resources = some.iter().map(|of| of.resource()).map(|(kind, name)| {
             let resource = DescribeConfigsResource::default().with_configuration_keys(keys.clone());
@@ -226,7 +227,7 @@ fn ask(
         });
         let mut request =
             DescribeConfigsRequest::default().with_include_documentation(needs_documentation);
-        if wanted == Wanted::Set {
+        if wanted == WhichSettings::Set {
             request.unknown_tagged_fields.insert(ONLY_SET_TAG, bytes::Bytes::new());
         }
         // Kafka's brokers only describe themselves.
@@ -241,7 +242,7 @@ fn ask(
                 idle.extend(without_effect.map(|setting| text(&setting.name)));
             }
             let is_wanted = |setting: &Described| {
-                is_set(setting) || wanted != Wanted::Set && !idle.contains(&setting.name)
+                is_set(setting) || wanted != WhichSettings::Set && !idle.contains(&setting.name)
             };
             found.push((
                 told.resource_name.to_string(),

@@ -12,4 +12,4 @@ pub mod print;
 mod strings;
 
 /// A record that an object describes.
-pub type Entry = hutong_client::produce::Entry<()>;
+pub type JsonRecord = hutong_client::produce::OutgoingRecord<()>;

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::strings::Strings;
-use super::{Entry, parse};
+use super::{JsonRecord, parse};
 use hutong_protocol::kafka::record_batch::NewHeader;
 use hutong_schema::json::without_spaces;
 
@@ -18,45 +18,49 @@ use hutong_schema::json::without_spaces;
 const DIGITS_MAX: usize = 18;
 
 /// A record, with the size of the object that describes it.
-pub struct Found {
-    pub entry: Entry,
+pub struct ParsedRecord {
+    pub entry: JsonRecord,
     pub bytes: usize,
     pub line_feeds: u64,
 }
 
 /// The record that the object at the front of `text` describes.
-pub fn read(text: &[u8], strings: &mut Strings) -> Option<Found> {
-    let mut reader = Reader { rest: text, strings, line_feeds: 0 };
+pub fn read(text: &[u8], strings: &mut Strings) -> Option<ParsedRecord> {
+    let mut reader = ObjectReader { rest: text, strings, line_feeds: 0 };
     let (entry, given) = reader.object(ANY)?;
     let bytes = text.len() - reader.rest.len();
     // For other scripts than Latin, this check is many times faster than that of `std`.
     let is_utf8 = encoding_rs::Encoding::utf8_valid_up_to(&text[..bytes]) == bytes;
-    (is_utf8 && given & VALUE != 0).then_some(Found { entry, bytes, line_feeds: reader.line_feeds })
+    (is_utf8 && given & VALUE != 0).then_some(ParsedRecord {
+        entry,
+        bytes,
+        line_feeds: reader.line_feeds,
+    })
 }
 
 /// A set of an object's fields. Names that exclude each other share a bit.
-type Fields = u16;
-const KEY: Fields = 1;
-const VALUE: Fields = 1 << 1;
-const HEADERS: Fields = 1 << 2;
-const TIMESTAMP: Fields = 1 << 3;
-const PARTITION: Fields = 1 << 4;
+type FieldSet = u16;
+const KEY: FieldSet = 1;
+const VALUE: FieldSet = 1 << 1;
+const HEADERS: FieldSet = 1 << 2;
+const TIMESTAMP: FieldSet = 1 << 3;
+const PARTITION: FieldSet = 1 << 4;
 /// kcat's name for the value, which a header can't have.
-const PAYLOAD: Fields = 1 << 5;
+const PAYLOAD: FieldSet = 1 << 5;
 /// Marks the name of a key or a value in Base64.
-const BASE64: Fields = 1 << 6;
-const ANY: Fields = Fields::MAX;
+const BASE64: FieldSet = 1 << 6;
+const ANY: FieldSet = FieldSet::MAX;
 
-struct Reader<'a> {
+struct ObjectReader<'a> {
     rest: &'a [u8],
     strings: &'a mut Strings,
     line_feeds: u64,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ObjectReader<'a> {
     /// Reads an object that may have the `allowed` fields, and says which of them it has.
-    fn object(&mut self, allowed: Fields) -> Option<(Entry, Fields)> {
-        let (mut entry, mut given) = (Entry::default(), 0);
+    fn object(&mut self, allowed: FieldSet) -> Option<(JsonRecord, FieldSet)> {
+        let (mut entry, mut given) = (JsonRecord::default(), 0);
         self.each_item(*b"{}", |reader| {
             let field = reader.name()?;
             let (field, is_base64) = (field & !BASE64, field & BASE64 != 0);
@@ -80,7 +84,7 @@ impl<'a> Reader<'a> {
         Some((entry, given))
     }
 
-    fn name(&mut self) -> Option<Fields> {
+    fn name(&mut self) -> Option<FieldSet> {
         Some(match () {
             () if self.skips(b"\"topic\"") => 1 << 7,
             () if self.skips(b"\"partition\"") => PARTITION,
@@ -219,7 +223,7 @@ mod tests {
 
     /// Reads a text, and checks that `parse` makes the same record of the same bytes.
     fn compared(text: &[u8]) -> Option<usize> {
-        let Found { entry, bytes, line_feeds } = read(text, &mut Strings::default())?;
+        let ParsedRecord { entry, bytes, line_feeds } = read(text, &mut Strings::default())?;
         let (object, shown) = (&text[..bytes], text.escape_ascii());
         let defined = parse::entry(object).unwrap_or_else(|why| panic!("{shown}: {why:#}"));
         assert_eq!(format!("{entry:?}"), format!("{defined:?}"), "{shown}");

@@ -9,7 +9,7 @@ use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::Entry;
+use super::JsonRecord;
 use crate::cli::moment::calendar;
 use hutong_protocol::kafka::record_batch::NewHeader;
 use hutong_protocol::model::words::plain;
@@ -65,9 +65,9 @@ struct Header<'a> {
 }
 
 /// Reads an object's fields in their order, also those whose names repeat.
-struct Fields;
+struct FieldsVisitor;
 
-impl<'de> Visitor<'de> for Fields {
+impl<'de> Visitor<'de> for FieldsVisitor {
     type Value = Vec<(String, Raw<'de>)>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -84,13 +84,13 @@ fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Raw<'de>>, D::E
 }
 
 /// The record that an object describes.
-pub fn entry(text: &[u8]) -> Result<Entry> {
+pub fn entry(text: &[u8]) -> Result<JsonRecord> {
     entry_to_encode(text, [false; 2])
 }
 
 /// Like [`entry`]. The two flags say whether the key and the value will be encoded with a schema.
 /// Such a field stays JSON, so a string keeps its quotes.
-pub fn entry_to_encode(text: &[u8], [encodes_key, encodes_value]: [bool; 2]) -> Result<Entry> {
+pub fn entry_to_encode(text: &[u8], [encodes_key, encodes_value]: [bool; 2]) -> Result<JsonRecord> {
     let text = str::from_utf8(text).ok().context("it isn't UTF-8: save the text as UTF-8")?;
     let object: Object<'_> = serde_json::from_str(text).map_err(unreadable)?;
     ensure!(
@@ -99,7 +99,7 @@ pub fn entry_to_encode(text: &[u8], [encodes_key, encodes_value]: [bool; 2]) -> 
     );
     let key = (object.key, object.key_base64, object.key_schema);
     let value = (object.value.flatten(), object.value_base64, object.value_schema);
-    Ok(Entry {
+    Ok(JsonRecord {
         key: field("key", key, encodes_key)?,
         value: field("value", value, encodes_value)?,
         headers: object.headers.map(|raw| headers(raw.get())).transpose()?.unwrap_or_default(),
@@ -132,7 +132,7 @@ fn field(
 pub fn headers(text: &str) -> Result<Vec<NewHeader>> {
     let named = |name: Option<Vec<u8>>| name.context("a header needs a key");
     if !text.starts_with('[') {
-        let fields = serde_json::Deserializer::from_str(text).deserialize_map(Fields);
+        let fields = serde_json::Deserializer::from_str(text).deserialize_map(FieldsVisitor);
         let header = |(name, value): (String, _)| Ok((name.into(), bytes("value", value, None)?));
         return fields.map_err(unreadable)?.into_iter().map(header).collect();
     }

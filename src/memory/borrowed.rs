@@ -12,15 +12,15 @@ use std::sync::{Arc, Mutex, PoisonError, TryLockError};
 use crate::disk_memory::DiskBuffer;
 
 /// Some bytes of a buffer that a [`Lender`] holds.
-struct Part(*const [u8]);
+struct LentPart(*const [u8]);
 
 // SAFETY: a part is only read, and only while its buffer is held by the lender. A buffer with a
 // second handle can't be changed.
-unsafe impl Send for Part {}
-unsafe impl Sync for Part {}
+unsafe impl Send for LentPart {}
+unsafe impl Sync for LentPart {}
 
-struct Shared {
-    parts: Vec<Part>,
+struct Loan {
+    parts: Vec<LentPart>,
     is_recalled: AtomicBool,
     /// The borrower holds this lock while it reads.
     reading: Mutex<()>,
@@ -29,15 +29,15 @@ struct Shared {
 /// Keeps buffers for as long as another thread may read them. Dropping it recalls the buffers, and
 /// waits for a read that is under way.
 pub struct Lender {
-    shared: Arc<Shared>,
+    shared: Arc<Loan>,
     _buffers: Vec<Rc<DiskBuffer>>,
 }
 
 /// The right to read parts of another thread's buffers, until they are recalled.
-pub struct BorrowedBuffers(Arc<Shared>);
+pub struct BorrowedBuffers(Arc<Loan>);
 
 /// The parts of a [`BorrowedBuffers`] during a read.
-pub struct Borrowed<'a>(&'a [Part]);
+pub struct Borrowed<'a>(&'a [LentPart]);
 
 /// Lends these ranges of buffers. The borrower finds them by their index in this list.
 pub fn lend(
@@ -45,12 +45,12 @@ pub fn lend(
 ) -> (Lender, BorrowedBuffers) {
     let (mut parts, mut buffers) = (Vec::new(), Vec::<Rc<DiskBuffer>>::new());
     for (buffer, range) in ranges {
-        parts.push(Part(&raw const buffer.bytes()[range]));
+        parts.push(LentPart(&raw const buffer.bytes()[range]));
         if !buffers.last().is_some_and(|last| Rc::ptr_eq(last, &buffer)) {
             buffers.push(buffer);
         }
     }
-    let shared = Arc::new(Shared { parts, is_recalled: false.into(), reading: Mutex::new(()) });
+    let shared = Arc::new(Loan { parts, is_recalled: false.into(), reading: Mutex::new(()) });
     (Lender { shared: shared.clone(), _buffers: buffers }, BorrowedBuffers(shared))
 }
 

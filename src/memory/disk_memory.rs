@@ -39,17 +39,17 @@ const SURPLUS_PAGES_MAX: usize = 128;
 const GAPS_DIVISOR: usize = 8;
 
 thread_local! {
-    static POOL: RefCell<Pool> = const { RefCell::new(Pool { arenas: Vec::new(), reserved: 0 }) };
+    static POOL: RefCell<ArenaPool> = const { RefCell::new(ArenaPool { arenas: Vec::new(), reserved: 0 }) };
 }
 
 /// The arenas of one thread.
-struct Pool {
+struct ArenaPool {
     arenas: Vec<Rc<Arena>>,
     /// How many arenas the thread expects to need for its journal cache.
     reserved: usize,
 }
 
-impl Pool {
+impl ArenaPool {
     /// How many arenas the pool keeps even if they are unused for a moment: those reserved for the
     /// journal cache, and two for other buffers.
     fn arenas_kept(&self) -> usize {
@@ -253,7 +253,7 @@ impl DiskBuffer {
             return DiskBuffer::of_its_own(bytes);
         }
         let units = bytes.div_ceil(UNIT_BYTES).max(1);
-        POOL.with_borrow_mut(|Pool { arenas, .. }| {
+        POOL.with_borrow_mut(|ArenaPool { arenas, .. }| {
             let take_from = |is_draining: bool| {
                 let mut chosen =
                     arenas.iter().filter(|arena| arena.is_draining.get() == is_draining);
@@ -340,7 +340,7 @@ mod tests {
 
     /// How many bytes of the pool are backed by physical memory.
     fn resident_bytes() -> usize {
-        POOL.with_borrow(Pool::resident_pages) * HUGE_PAGE_BYTES
+        POOL.with_borrow(ArenaPool::resident_pages) * HUGE_PAGE_BYTES
     }
 
     #[test]

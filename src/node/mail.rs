@@ -85,7 +85,7 @@ pub enum ShardMail {
     /// The shard gets more or less memory for its journal cache.
     Cache(Box<Grant>),
     /// Answer a question between two turns.
-    Ask(Question),
+    Ask(ShardQuestion),
     /// Stop: accept no more clients, and finish what is under way.
     Shutdown,
 }
@@ -102,7 +102,7 @@ pub struct ShardReport {
 
 /// A question to a shard.
 #[derive(Debug)]
-pub enum Question {
+pub enum ShardQuestion {
     /// Ask for the shard's counters.
     Report(flume::Sender<Box<ShardReport>>),
     /// See [`Shard::committed_offsets`](hutong_core::shard::Shard::committed_offsets).

@@ -14,7 +14,7 @@ use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::Login;
 use hutong_node::config::Config;
 use hutong_node::config::security::{ListenerSecurity, Security};
-use hutong_node::http::Route;
+use hutong_node::http::ConnectionEnds;
 use hutong_node::metrics::NodeFacts;
 use hutong_node::start::node::Started;
 use hutong_protocol::model::ids::{NodeId, ShardId, broker_id};
@@ -53,7 +53,7 @@ impl Entrance {
 
     /// Refuses a visitor who would get further than a Kafka client on the same machine, or whose
     /// password would cross a network in plain text.
-    pub fn admit(&self, route: Route) -> Result<()> {
+    pub fn admit(&self, route: ConnectionEnds) -> Result<()> {
         let reaches = |at: &SocketAddr| at.ip().is_unspecified() || at.ip() == route.server;
         let is_overheard = self.security.page.is_none() && !self.security.insecure;
         let why = if self.listener.needs_certificate() {

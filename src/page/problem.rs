@@ -1,6 +1,6 @@
 //! Why a request has no answer, as a status of HTTP and a sentence for the visitor.
 
-use crate::schemas::Failure;
+use crate::schemas::RegistryFailure;
 use hutong_client::connection::{ClientError, code_of, is_denial, without_code};
 use hutong_client::records::retry::is_final;
 use hutong_node::http::Response;
@@ -40,8 +40,8 @@ impl From<ClientError> for Problem {
     }
 }
 
-impl From<Failure> for Problem {
-    fn from(failure: Failure) -> Problem {
+impl From<RegistryFailure> for Problem {
+    fn from(failure: RegistryFailure) -> Problem {
         let why = failure.to_string();
         match failure {
             _ if failure.is_not_found() => Problem::Missing(why),

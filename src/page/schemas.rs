@@ -7,41 +7,41 @@ use std::time::Instant;
 use super::limits::WEB_UI_REGISTRY_TIMEOUT;
 use super::problem::Result;
 use crate::registry::Local;
-use crate::schemas::{Cache, Decoded, Http, Registry, Source, Subjects, named_in};
+use crate::schemas::{Cache, Decoded, Http, Registry, RegistrySource, Subjects, named_in};
 use hutong_client::cluster::Cluster;
 use hutong_client::records::Record;
 use hutong_node::config::SchemaRegistry;
 use hutong_node::metrics::NodeFacts;
 use hutong_node::schemas::Ownership;
-use hutong_schema::wire::Part;
+use hutong_schema::wire::RecordPart;
 
 /// The status and the body of a registry's answer, or why there is none.
-type Answer = std::result::Result<(u16, Vec<u8>), String>;
+type RegistryResponse = std::result::Result<(u16, Vec<u8>), String>;
 
 /// Where the schemas of all visitors come from.
-pub enum Origin {
+pub enum SchemaOrigin {
     /// It answers each visitor by that visitor's rights, so visitors can share no cache.
     BuiltIn { local: Local, node: hutong_node::schemas::Schemas },
     /// All visitors share its login.
     External { http: Box<Http>, cache: Cache },
 }
 
-impl Origin {
+impl SchemaOrigin {
     /// No registry is contacted or started before it is needed.
-    pub fn new(external: Option<&SchemaRegistry>, facts: &NodeFacts) -> Origin {
+    pub fn new(external: Option<&SchemaRegistry>, facts: &NodeFacts) -> SchemaOrigin {
         match external {
-            Some(SchemaRegistry { url, login, is_loopback }) => Origin::External {
+            Some(SchemaRegistry { url, login, is_loopback }) => SchemaOrigin::External {
                 http: Box::new(Http::new(url, login.as_ref(), *is_loopback)),
                 cache: Cache::default(),
             },
-            None => Origin::BuiltIn { local: Local::new(facts), node: facts.schemas.clone() },
+            None => SchemaOrigin::BuiltIn { local: Local::new(facts), node: facts.schemas.clone() },
         }
     }
 }
 
 /// The registry as one visitor reaches it, during one request.
 pub struct Schemas<'a> {
-    origin: &'a Origin,
+    origin: &'a SchemaOrigin,
     own_cache: Cache,
     connect: &'a dyn Fn() -> Result<Cluster>,
     /// The connections on which the built-in registry asks for the visitor's rights. The request's
@@ -49,13 +49,13 @@ pub struct Schemas<'a> {
     cluster: RefCell<Option<Cluster>>,
     /// The answer with which the built-in registry has failed. A failure may take seconds, so it
     /// stands for the rest of the request.
-    outage: OnceCell<Answer>,
+    outage: OnceCell<RegistryResponse>,
     exists: OnceCell<bool>,
 }
 
 impl<'a> Schemas<'a> {
     /// `connect` returns connections with the visitor's login.
-    pub fn new(origin: &'a Origin, connect: &'a dyn Fn() -> Result<Cluster>) -> Schemas<'a> {
+    pub fn new(origin: &'a SchemaOrigin, connect: &'a dyn Fn() -> Result<Cluster>) -> Schemas<'a> {
         let (own_cache, cluster, outage, exists) = Default::default();
         Schemas { origin, own_cache, connect, cluster, outage, exists }
     }
@@ -63,8 +63,8 @@ impl<'a> Schemas<'a> {
     /// The URL of the registry, unless it is the built-in one.
     pub fn url(&self) -> Option<&str> {
         match self.origin {
-            Origin::BuiltIn { .. } => None,
-            Origin::External { http, .. } => Some(http.url()),
+            SchemaOrigin::BuiltIn { .. } => None,
+            SchemaOrigin::External { http, .. } => Some(http.url()),
         }
     }
 
@@ -75,7 +75,7 @@ impl<'a> Schemas<'a> {
 
     /// Whether there is a registry, or may be one. Finding that out starts no thread.
     fn exists(&self) -> bool {
-        let Origin::BuiltIn { node, .. } = self.origin else { return true };
+        let SchemaOrigin::BuiltIn { node, .. } = self.origin else { return true };
         let lacks_topic = |topic| matches!(topic, Ownership::Missing | Ownership::Unknown);
         *self.exists.get_or_init(|| {
             !lacks_topic(node.view().topic)
@@ -89,8 +89,8 @@ impl<'a> Schemas<'a> {
     /// The decoder for the records of this request, which are of topics with these subjects.
     pub fn decoder(&self, subjects: Vec<Subjects>) -> Decoder<'_> {
         let cache = match self.origin {
-            Origin::BuiltIn { .. } => &self.own_cache,
-            Origin::External { cache, .. } => cache,
+            SchemaOrigin::BuiltIn { .. } => &self.own_cache,
+            SchemaOrigin::External { cache, .. } => cache,
         };
         let inner =
             crate::schemas::Decoder::new(Registry::new(self, WEB_UI_REGISTRY_TIMEOUT), cache);
@@ -103,11 +103,11 @@ impl<'a> Schemas<'a> {
     }
 }
 
-impl Source for Schemas<'_> {
-    fn get(&self, path: &str, until: Instant) -> Answer {
+impl RegistrySource for Schemas<'_> {
+    fn get(&self, path: &str, until: Instant) -> RegistryResponse {
         let local = match self.origin {
-            Origin::BuiltIn { local, .. } => local,
-            Origin::External { http, .. } => return http.get(path, until),
+            SchemaOrigin::BuiltIn { local, .. } => local,
+            SchemaOrigin::External { http, .. } => return http.get(path, until),
         };
         if let Some(answer) = self.outage.get() {
             return answer.clone();
@@ -137,7 +137,7 @@ pub struct Decoder<'a> {
 
 impl Decoder<'_> {
     /// Returns `None` for a field that names no schema.
-    pub fn decode(&self, part: Part, record: &Record<'_>) -> Option<Decoded> {
+    pub fn decode(&self, part: RecordPart, record: &Record<'_>) -> Option<Decoded> {
         named_in(record, part).filter(|_| self.schemas.exists())?;
         let mut contexts = self.subjects.iter().map(|of_topic| of_topic.context(part));
         // Among topics of several contexts, an id could mean several schemas.

@@ -13,15 +13,15 @@ use hutong_client::login::Login;
 
 /// The identity of a visitor of the web UI. The default is anonymous.
 #[derive(Clone, Default)]
-pub struct Identity {
+pub struct VisitorIdentity {
     /// The random text by which a browser names its session.
     pub token: String,
     pub user: String,
     pub login: Login,
 }
 
-struct Session {
-    identity: Identity,
+struct VisitorSession {
+    identity: VisitorIdentity,
     began: Instant,
     used: Instant,
 }
@@ -39,25 +39,25 @@ struct Idle {
 /// their oldest entry.
 #[derive(Default)]
 pub struct Sessions {
-    open: Vec<Session>,
+    open: Vec<VisitorSession>,
     idle: Vec<Idle>,
 }
 
 impl Sessions {
     /// Remembers a login that a broker has accepted.
-    pub fn open(&mut self, identity: Identity, now: Instant) {
-        let is_own = |session: &Session| session.identity.user == identity.user;
+    pub fn open(&mut self, identity: VisitorIdentity, now: Instant) {
+        let is_own = |session: &VisitorSession| session.identity.user == identity.user;
         let own: Vec<usize> = (0..self.open.len()).filter(|at| is_own(&self.open[*at])).collect();
         if own.len() >= WEB_UI_USER_SESSIONS_MAX {
             self.open.remove(own[0]);
         } else if self.open.len() >= WEB_UI_SESSIONS_MAX {
             self.open.remove(0);
         }
-        self.open.push(Session { identity, began: now, used: now });
+        self.open.push(VisitorSession { identity, began: now, used: now });
     }
 
     /// The visitor with this token.
-    pub fn find(&mut self, token: &str, now: Instant) -> Option<Identity> {
+    pub fn find(&mut self, token: &str, now: Instant) -> Option<VisitorIdentity> {
         self.tidy(now);
         let session = self.open.iter_mut().find(|session| {
             verify_slices_are_equal(session.identity.token.as_bytes(), token.as_bytes()).is_ok()
@@ -67,20 +67,20 @@ impl Sessions {
     }
 
     /// Forgets a login, and closes its connections.
-    pub fn close(&mut self, identity: &Identity) {
+    pub fn close(&mut self, identity: &VisitorIdentity) {
         self.open.retain(|session| session.identity.token != identity.token);
         self.idle.retain(|idle| idle.token != identity.token);
     }
 
     /// Takes connections that the same visitor has used before.
-    pub fn take_cluster(&mut self, identity: &Identity, reloads: u64) -> Option<Cluster> {
+    pub fn take_cluster(&mut self, identity: &VisitorIdentity, reloads: u64) -> Option<Cluster> {
         self.idle.retain(|idle| idle.reloads == reloads);
         let at = self.idle.iter().rposition(|idle| idle.token == identity.token)?;
         Some(self.idle.remove(at).cluster)
     }
 
     /// Keeps connections for the visitor's next request.
-    pub fn keep_cluster(&mut self, identity: &Identity, cluster: Cluster, reloads: u64) {
+    pub fn keep_cluster(&mut self, identity: &VisitorIdentity, cluster: Cluster, reloads: u64) {
         if self.idle.len() >= WEB_UI_IDLE_CLUSTERS_MAX {
             self.idle.remove(0);
         }
@@ -104,8 +104,8 @@ impl Sessions {
 mod tests {
     use super::*;
 
-    fn identity(user: &str, token: &str) -> Identity {
-        Identity { user: user.into(), token: token.into(), login: Login::default() }
+    fn identity(user: &str, token: &str) -> VisitorIdentity {
+        VisitorIdentity { user: user.into(), token: token.into(), login: Login::default() }
     }
 
     #[test]

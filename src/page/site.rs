@@ -20,12 +20,12 @@ use super::limits::{
     WEB_UI_LARGE_CHANGES_MAX, WEB_UI_LOGIN_CHECKS_MAX,
 };
 use super::problem::{Problem, Result};
-use super::schemas::{Origin, Schemas};
-use super::sessions::{Identity, Sessions};
+use super::schemas::{SchemaOrigin, Schemas};
+use super::sessions::{Sessions, VisitorIdentity};
 use hutong_client::login::{Login, random};
 use hutong_node::config::WebUiConfig;
-use hutong_node::http::{Call, Jobs, Priority, Refusal, Request, Response, Site, hosts};
-use hutong_node::metrics::Asked;
+use hutong_node::http::{Call, HttpRefusal, Jobs, Priority, Request, Response, Site, hosts};
+use hutong_node::metrics::MetricsSource;
 use hutong_node::metrics::node_stats::StatsCollector;
 use hutong_protocol::limits::{HTTP_JOBS_MAX, HTTP_REQUEST_BYTES_MAX};
 use hutong_protocol::security::names::Mechanism;
@@ -44,7 +44,7 @@ const SNAPSHOT: &str = "/snapshot.json";
 pub struct WebUi {
     config: WebUiConfig,
     tls: Option<RefCell<ShardTls>>,
-    shared: Arc<Shared>,
+    shared: Arc<SiteState>,
     jobs: Jobs,
     /// Brokers delay refusals, so guessers could occupy all threads if logins hadn't their own.
     logins: Jobs,
@@ -52,13 +52,13 @@ pub struct WebUi {
 }
 
 /// The state of the web UI that the threads which answer requests share.
-struct Shared {
+struct SiteState {
     entrance: Entrance,
     audit: Mutex<Audit>,
     sessions: Mutex<Sessions>,
     node_stats: Mutex<StatsCollector>,
-    metrics: Asked,
-    schemas: Origin,
+    metrics: MetricsSource,
+    schemas: SchemaOrigin,
     /// The reason why the web UI allows no changes, or `None` if it allows them.
     read_only: Option<&'static str>,
     began: Instant,
@@ -75,10 +75,10 @@ impl WebUi {
         let facts = &entrance.facts;
         let tls =
             entrance.security.page.as_ref().map(|_| ShardTls::new(facts.security.tls.clone()));
-        let shared = Shared {
+        let shared = SiteState {
             audit: Mutex::new(Audit::new(facts.clone())),
-            metrics: Asked::new(facts.clone()),
-            schemas: Origin::new(config.registry.as_ref(), facts),
+            metrics: MetricsSource::new(facts.clone()),
+            schemas: SchemaOrigin::new(config.registry.as_ref(), facts),
             entrance,
             sessions: Mutex::default(),
             node_stats: Mutex::default(),
@@ -118,7 +118,7 @@ impl WebUi {
         let _place = self.large_changes.acquire().await;
         match call.body(WEB_UI_CHANGE_BYTES_MAX).await {
             Ok(body) => request.body = body,
-            Err(Refusal { status: 413, .. }) => {
+            Err(HttpRefusal { status: 413, .. }) => {
                 let why = format!(
                     "the form is larger than {WEB_UI_CHANGE_BYTES_MAX} bytes, which no topic \
                      takes: shorten it"
@@ -205,7 +205,7 @@ impl Site for WebUi {
     }
 }
 
-impl Shared {
+impl SiteState {
     fn answer(&self, request: &Request) -> Result<Value> {
         let identity = self.identify(request);
         let outcome = self.answer_to(identity.clone(), request);
@@ -214,16 +214,16 @@ impl Shared {
     }
 
     /// Finds the identity of a request's sender. Returns `None` if the visitor must log in first.
-    fn identify(&self, request: &Request) -> Option<Identity> {
+    fn identify(&self, request: &Request) -> Option<VisitorIdentity> {
         match self.entrance.listener.mechanisms.is_empty() {
-            true => Some(Identity::default()),
+            true => Some(VisitorIdentity::default()),
             false => lock(&self.sessions).find(request.header(SESSION_HEADER)?, Instant::now()),
         }
     }
 
     /// Writes a request to the audit log if it is a change, whether it has succeeded, or the web UI
     /// or a broker has refused it.
-    fn audit(&self, request: &Request, identity: Option<Identity>, failure: Option<&str>) {
+    fn audit(&self, request: &Request, identity: Option<VisitorIdentity>, failure: Option<&str>) {
         if is_change(request) {
             let user = identity
                 .filter(|identity| identity.login.mechanism().is_some())
@@ -232,7 +232,7 @@ impl Shared {
         }
     }
 
-    /// Refuses a change before its form is read, as [`Shared::answer`] would afterwards.
+    /// Refuses a change before its form is read, as [`SiteState::answer`] would afterwards.
     fn admit_change(&self, request: Request) -> Result<Request> {
         let identity = self.identify(&request);
         let outcome = self.entrance.admit(request.route).and_then(|()| match identity {
@@ -245,7 +245,7 @@ impl Shared {
         outcome.map(|()| request)
     }
 
-    fn answer_to(&self, identity: Option<Identity>, request: &Request) -> Result<Value> {
+    fn answer_to(&self, identity: Option<VisitorIdentity>, request: &Request) -> Result<Value> {
         self.entrance.admit(request.route)?;
         let mechanisms = &self.entrance.listener.mechanisms;
         match (request.method.as_str(), request.path.as_str(), identity) {
@@ -269,7 +269,7 @@ impl Shared {
         }
     }
 
-    fn change(&self, identity: &Identity, request: &Request) -> Result<Value> {
+    fn change(&self, identity: &VisitorIdentity, request: &Request) -> Result<Value> {
         let (handler, _) = changes::find(&request.path)?;
         self.check_writable()?;
         self.ask(identity, handler, &Form::new(&request.body))
@@ -295,7 +295,7 @@ impl Shared {
             }
             _ => user.to_owned(),
         };
-        let identity = Identity { token: token.clone(), user, login };
+        let identity = VisitorIdentity { token: token.clone(), user, login };
         let mut sessions = lock(&self.sessions);
         sessions.keep_cluster(&identity, cluster, reloads);
         sessions.open(identity, Instant::now());
@@ -303,7 +303,7 @@ impl Shared {
     }
 
     /// Runs a handler on connections of this visitor.
-    fn ask(&self, identity: &Identity, handler: Handler, form: &Form) -> Result<Value> {
+    fn ask(&self, identity: &VisitorIdentity, handler: Handler, form: &Form) -> Result<Value> {
         let facts = &self.entrance.facts;
         let node_stats = || lock(&self.node_stats).now(facts);
         let (reloads, _) = self.entrance.facts.security.tls.reloads();

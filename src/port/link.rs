@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::limits::PORT_BROKER_TIMEOUT;
 use hutong_client::connection::{Connection, put_frame};
 use hutong_client::login::renew_after;
-use hutong_node::http::{Refusal, Stream};
+use hutong_node::http::{HttpRefusal, HttpStream};
 
 /// The client id of all requests, by which a quota can name them.
 const CLIENT_ID: &str = "hutong-http";
@@ -25,17 +25,17 @@ const FIRST_READ_BYTES: usize = 2048;
 
 /// What a connection is used for. A quota pauses a whole connection, so the kinds don't share one.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub enum ConnectionPurpose {
     Questions,
     Produce,
     Fetch,
 }
 
 /// A connection that has logged in, and has no request under way.
-pub struct Link {
+pub struct IdleConnection {
     pub broker: i32,
-    pub purpose: Purpose,
-    stream: Stream,
+    pub purpose: ConnectionPurpose,
+    stream: HttpStream,
     correlation_id: i32,
     /// The broker handles no request before this time, because of a quota.
     pub paused_until: Instant,
@@ -44,12 +44,24 @@ pub struct Link {
     ends: Option<Instant>,
 }
 
-impl Link {
-    pub fn new(broker: i32, purpose: Purpose, connection: Connection) -> io::Result<Link> {
+impl IdleConnection {
+    pub fn new(
+        broker: i32,
+        purpose: ConnectionPurpose,
+        connection: Connection,
+    ) -> io::Result<IdleConnection> {
         let now = Instant::now();
         let ends = connection.session().and_then(|session| now.checked_add(renew_after(session)));
-        let stream = Stream::adopt(connection.into_stream())?;
-        Ok(Link { broker, purpose, stream, correlation_id: 0, paused_until: now, used: now, ends })
+        let stream = HttpStream::adopt(connection.into_stream())?;
+        Ok(IdleConnection {
+            broker,
+            purpose,
+            stream,
+            correlation_id: 0,
+            paused_until: now,
+            used: now,
+            ends,
+        })
     }
 
     /// Whether the login still counts, and the broker hasn't closed the connection. A batch that is
@@ -72,16 +84,18 @@ impl Link {
         version: i16,
         request: &R,
         wait: Duration,
-    ) -> Result<(Link, R::Response), Refusal> {
+    ) -> Result<(IdleConnection, R::Response), HttpRefusal> {
         let broker = self.broker;
         let deadline = self.paused_until.max(Instant::now()) + wait + PORT_BROKER_TIMEOUT;
         let outcome = timeout_at(deadline, self.exchange(version, request)).await;
         let why = match outcome {
-            Ok(Ok(response)) => return Ok((Link { used: Instant::now(), ..self }, response)),
+            Ok(Ok(response)) => {
+                return Ok((IdleConnection { used: Instant::now(), ..self }, response));
+            }
             Ok(Err(error)) => format!("the connection to broker {broker} broke: {error}"),
             Err(_) => format!("broker {broker} doesn't answer"),
         };
-        Err(Refusal::new(503, why))
+        Err(HttpRefusal::new(503, why))
     }
 
     async fn exchange<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response> {

@@ -15,7 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use super::brokers::{Brokers, Node, is_behind};
+use super::brokers::{Brokers, LocalNode, is_behind};
 use super::limits::{
     PORT_ADDRESS_CHECKS_MAX, PORT_CALLER_IDLE, PORT_CHECK_WAIT, PORT_LOGIN_AGE,
     PORT_LOGIN_AGE_AT_CONNECT, PORT_LOGINS_MAX, PORT_METADATA_AGE,
@@ -23,7 +23,7 @@ use super::limits::{
 use crate::page::entrance::Entrance;
 use hutong_client::login::Login;
 use hutong_client::records::now_ms;
-use hutong_node::http::{Refusal, Request};
+use hutong_node::http::{HttpRefusal, Request};
 use hutong_protocol::limits::USER_NAME_BYTES_MAX;
 use hutong_protocol::model::time::Wallclock;
 use hutong_protocol::security::audit::AuditEvent;
@@ -32,7 +32,7 @@ use hutong_protocol::security::scram::Hash;
 use hutong_protocol::security::secret::Secret;
 
 /// All that the requests with one login share.
-pub trait Caller {
+pub trait LoginState {
     fn new(brokers: Brokers) -> Self;
 
     fn brokers(&self) -> &Brokers;
@@ -42,16 +42,16 @@ pub trait Caller {
 }
 
 /// A value of the header `Authorization`, and what the brokers have said about it.
-struct Known<C> {
+struct KnownLogin<C> {
     header: Vec<u8>,
     /// The caller and its mechanism, and when the last check began that has succeeded.
     accepted: RefCell<Option<(Rc<C>, Mechanism, Instant)>>,
     /// Held during a check. It has the last failure with its time, for the requests that waited.
-    checking: Mutex<Option<(Instant, Refusal)>>,
+    checking: Mutex<Option<(Instant, HttpRefusal)>>,
     used: Cell<Instant>,
 }
 
-impl<C: Caller> Known<C> {
+impl<C: LoginState> KnownLogin<C> {
     /// The caller, if its login is recent enough for an HTTP connection that began at this time.
     fn caller(&self, connected: Instant, now: Instant) -> Option<Rc<C>> {
         let accepted = self.accepted.borrow();
@@ -103,11 +103,11 @@ impl Credentials {
 
 /// The callers of a node.
 pub struct Logins<C> {
-    node: Rc<Node>,
+    node: Rc<LocalNode>,
     /// The only caller, if the listener has no login.
     anonymous: Option<Rc<C>>,
     /// The headers by their hashes, whose key is random.
-    known: RefCell<HashMap<u64, Rc<Known<C>>>>,
+    known: RefCell<HashMap<u64, Rc<KnownLogin<C>>>>,
     /// The places for checks of new logins, by the caller's address. The brokers only see the
     /// node's address, so they can't tell a guesser from the others.
     checks: RefCell<HashMap<IpAddr, Rc<Semaphore>>>,
@@ -115,8 +115,8 @@ pub struct Logins<C> {
     acls_name_hosts: Cell<Option<(bool, Instant)>>,
 }
 
-impl<C: Caller> Logins<C> {
-    pub fn new(node: Rc<Node>) -> Logins<C> {
+impl<C: LoginState> Logins<C> {
+    pub fn new(node: Rc<LocalNode>) -> Logins<C> {
         let is_open = node.entrance.listener.mechanisms.is_empty();
         let anonymous =
             is_open.then(|| Rc::new(C::new(Brokers::new(node.clone(), Login::default()))));
@@ -138,14 +138,18 @@ impl<C: Caller> Logins<C> {
     }
 
     /// The caller of a request on an HTTP connection that began at this time.
-    pub async fn caller(&self, request: &Request, connected: Instant) -> Result<Rc<C>, Refusal> {
+    pub async fn caller(
+        &self,
+        request: &Request,
+        connected: Instant,
+    ) -> Result<Rc<C>, HttpRefusal> {
         let (from, now) = (request.route.client, Instant::now());
         self.admit(from, now).await?;
         if let Some(caller) = &self.anonymous {
             return Ok(caller.clone());
         }
         let why = "this needs a login: send the header Authorization, as 'curl -u USER' does";
-        let header = request.header("authorization").ok_or_else(|| Refusal::new(401, why))?;
+        let header = request.header("authorization").ok_or_else(|| HttpRefusal::new(401, why))?;
         let known = self.find(header, now);
         match known.caller(connected, now) {
             Some(caller) => Ok(caller),
@@ -175,12 +179,12 @@ impl<C: Caller> Logins<C> {
     }
 
     /// Refuses a caller whom the brokers can't judge.
-    async fn admit(&self, from: IpAddr, now: Instant) -> Result<(), Refusal> {
+    async fn admit(&self, from: IpAddr, now: Instant) -> Result<(), HttpRefusal> {
         let entrance = &self.node.entrance;
         if entrance.listener.needs_certificate() {
             let why = "every listener with a login asks for a client's certificate, and this port \
                        has none to show: add a SASL_SSL listener that doesn't";
-            return Err(Refusal::new(403, why));
+            return Err(HttpRefusal::new(403, why));
         }
         if from.is_loopback() {
             return Ok(());
@@ -196,10 +200,10 @@ impl<C: Caller> Logins<C> {
         };
         let why = "some ACLs name hosts, and the brokers would see the node's address instead of \
                    yours: use a Kafka client, or write these ACLs without hosts";
-        if name_hosts { Err(Refusal::new(403, why)) } else { Ok(()) }
+        if name_hosts { Err(HttpRefusal::new(403, why)) } else { Ok(()) }
     }
 
-    fn find(&self, header: &str, now: Instant) -> Rc<Known<C>> {
+    fn find(&self, header: &str, now: Instant) -> Rc<KnownLogin<C>> {
         let mut all = self.known.borrow_mut();
         let hash = std::hash::BuildHasher::hash_one(all.hasher(), header);
         if let Some(known) = all.get(&hash)
@@ -218,7 +222,7 @@ impl<C: Caller> Logins<C> {
             all.remove(oldest);
         }
         let (accepted, checking, used) = (RefCell::new(None), Mutex::new(None), Cell::new(now));
-        let known = Rc::new(Known { header: header.into(), accepted, checking, used });
+        let known = Rc::new(KnownLogin { header: header.into(), accepted, checking, used });
         all.insert(hash, known.clone());
         known
     }
@@ -226,11 +230,11 @@ impl<C: Caller> Logins<C> {
     /// Lets a broker check a login. Concurrent requests with the same header share the check.
     async fn check_in_turn(
         &self,
-        known: &Known<C>,
+        known: &KnownLogin<C>,
         header: &str,
         from: IpAddr,
         (connected, arrived): (Instant, Instant),
-    ) -> Result<Rc<C>, Refusal> {
+    ) -> Result<Rc<C>, HttpRefusal> {
         let mut last_failure = known.checking.lock().await;
         if let Some(caller) = known.caller(connected, arrived) {
             return Ok(caller);
@@ -243,10 +247,15 @@ impl<C: Caller> Logins<C> {
         checked
     }
 
-    async fn check(&self, known: &Known<C>, header: &str, from: IpAddr) -> Result<Rc<C>, Refusal> {
+    async fn check(
+        &self,
+        known: &KnownLogin<C>,
+        header: &str,
+        from: IpAddr,
+    ) -> Result<Rc<C>, HttpRefusal> {
         let why = "the header Authorization can't be read: send Basic with a user and a password, \
                    or Bearer with a token";
-        let credentials = Credentials::parse(header).ok_or_else(|| Refusal::new(401, why))?;
+        let credentials = Credentials::parse(header).ok_or_else(|| HttpRefusal::new(401, why))?;
         let (began, earlier) = (Instant::now(), known.accepted.borrow().clone());
         let (mechanism, outcome) = match earlier {
             Some((caller, mechanism, _)) => {
@@ -261,14 +270,14 @@ impl<C: Caller> Logins<C> {
                 known.accepted.replace(Some((caller.clone(), mechanism, began)));
                 Ok(caller)
             }
-            Err(Refusal { status: 401, .. }) => {
+            Err(HttpRefusal { status: 401, .. }) => {
                 let why = match credentials.user {
                     Some(_) => "the login is refused: check the user's name and password",
                     None => "the token is refused: check its issuer, audience and expiry",
                 };
                 self.audit(&credentials, mechanism, from, Some(why));
                 known.accepted.replace(None);
-                Err(Refusal::new(401, why))
+                Err(HttpRefusal::new(401, why))
             }
             Err(refusal) => Err(refusal),
         }
@@ -279,12 +288,12 @@ impl<C: Caller> Logins<C> {
         &self,
         credentials: &Credentials,
         from: IpAddr,
-    ) -> Result<(Mechanism, Result<Rc<C>, Refusal>), Refusal> {
+    ) -> Result<(Mechanism, Result<Rc<C>, HttpRefusal>), HttpRefusal> {
         let new_places = || Rc::new(Semaphore::new(PORT_ADDRESS_CHECKS_MAX));
         let places = self.checks.borrow_mut().entry(from).or_insert_with(new_places).clone();
         let why = "too many logins from this address wait for their checks: try again";
         let place = timeout(PORT_CHECK_WAIT, places.acquire()).await;
-        let _place = place.map_err(|_| Refusal::new(429, why))?;
+        let _place = place.map_err(|_| HttpRefusal::new(429, why))?;
         let mut last = None;
         for mechanism in credentials.mechanisms(&self.node.entrance.listener.mechanisms) {
             let user = credentials.user.as_deref().unwrap_or_default();
@@ -299,9 +308,11 @@ impl<C: Caller> Logins<C> {
         }
         last.ok_or_else(|| match credentials.user {
             Some(_) => {
-                Refusal::new(401, "this cluster takes no passwords: send Bearer with a token")
+                HttpRefusal::new(401, "this cluster takes no passwords: send Bearer with a token")
             }
-            None => Refusal::new(401, "this cluster takes no tokens: send a user and a password"),
+            None => {
+                HttpRefusal::new(401, "this cluster takes no tokens: send a user and a password")
+            }
         })
     }
 

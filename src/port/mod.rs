@@ -23,12 +23,12 @@ use std::net::TcpListener;
 use std::rc::Rc;
 
 use crate::page::entrance::Entrance;
-use brokers::Node;
+use brokers::LocalNode;
 use hutong_node::config::RestConfig;
-use hutong_node::http::{Refusal, Request, Response};
+use hutong_node::http::{HttpRefusal, Request, Response};
 use hutong_protocol::model::ids::ListenerId;
 use hutong_tls::server::{Handshake, ShardTls};
-pub(crate) use logins::Caller;
+pub(crate) use logins::LoginState;
 use logins::Logins;
 use responses::refused;
 
@@ -38,17 +38,17 @@ pub(crate) const HEADERS: &[(&str, &str)] = &[("x-content-type-options", "nosnif
 /// The guards of a port, and its callers.
 pub(crate) struct Port<C> {
     config: RestConfig,
-    pub node: Rc<Node>,
+    pub node: Rc<LocalNode>,
     pub logins: Logins<C>,
     tls: Option<(RefCell<ShardTls>, ListenerId)>,
 }
 
-impl<C: Caller> Port<C> {
+impl<C: LoginState> Port<C> {
     pub fn new(config: RestConfig, entrance: Entrance) -> Port<C> {
         let certificates = entrance.facts.security.tls.clone();
         let id = entrance.security.rest_id(config.api);
         let tls = id.map(|id| (RefCell::new(ShardTls::new(certificates)), id));
-        let node = Rc::new(Node::new(entrance, config.api));
+        let node = Rc::new(LocalNode::new(entrance, config.api));
         Port { config, logins: Logins::new(node.clone()), node, tls }
     }
 
@@ -61,7 +61,7 @@ impl<C: Caller> Port<C> {
     pub async fn answer(
         &self,
         request: &Request,
-        route: impl Future<Output = Result<Response, Refusal>>,
+        route: impl Future<Output = Result<Response, HttpRefusal>>,
     ) -> Response {
         let origin = match browsers::listed_origin(&self.config, request) {
             Ok(origin) => origin,

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 
-use super::api::{Api, Asked, Host, Problem, Rights, Work};
+use super::api::{Api, BlockingWork, Host, Problem, Rights, RoutedRequest};
 use hutong_client::cluster::Cluster;
-use hutong_node::http::{Refusal, Response};
+use hutong_node::http::{HttpRefusal, Response};
 use hutong_node::metrics::NodeFacts;
 use hutong_node::schemas::Schemas;
 
@@ -26,7 +26,7 @@ impl Local {
         let (path, query) = path_and_query.split_once('?').unwrap_or((path_and_query, ""));
         let (host, rights) = (OwnThread(RefCell::new(cluster)), Rights::default());
         let api = Api { schemas: &self.schemas, host: &host, rights: &rights };
-        let answer = async { api.read(Asked::new("GET", path, query)?).await };
+        let answer = async { api.read(RoutedRequest::new("GET", path, query)?).await };
         let response = futures_lite::future::block_on(answer).unwrap_or_else(Response::from);
         (response.status, response.body.into())
     }
@@ -38,12 +38,12 @@ struct OwnThread<'a>(RefCell<&'a mut Cluster>);
 impl Host for OwnThread<'_> {
     async fn metadata(&self, request: &MetadataRequest) -> Result<MetadataResponse, Problem> {
         let answer = self.0.borrow_mut().any().send(request);
-        answer.map_err(|error| Refusal::new(503, error.to_string()).into())
+        answer.map_err(|error| HttpRefusal::new(503, error.to_string()).into())
     }
 
     async fn run<T: Send + 'static>(
         &self,
-        _: Work,
+        _: BlockingWork,
         job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
         job()

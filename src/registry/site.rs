@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 
-use super::api::{Api, Asked, Host, Problem, Rights, Work};
+use super::api::{Api, BlockingWork, Host, Problem, Rights, RoutedRequest};
 use super::audit::{Author, Failures};
 use super::limits::{
     REGISTRY_BODIES_BYTES_MAX, REGISTRY_BODY_BYTES_MAX, REGISTRY_DECISIONS_MAX, REGISTRY_READS_MAX,
@@ -15,18 +15,18 @@ use crate::port::brokers::Brokers;
 use crate::port::limits::{PORT_CLIENT_TIMEOUT, PORT_CLIENTS_MAX};
 use crate::port::{self, Port};
 use hutong_node::config::RestConfig;
-use hutong_node::http::{Call, Jobs, Priority, Refusal, Request, Response, Site};
+use hutong_node::http::{Call, HttpRefusal, Jobs, Priority, Request, Response, Site};
 use hutong_tls::server::Handshake;
 
 /// All that the requests with one login share.
-struct Caller {
+struct RegistryCaller {
     brokers: Brokers,
     rights: Rights,
 }
 
-impl port::Caller for Caller {
-    fn new(brokers: Brokers) -> Caller {
-        Caller { brokers, rights: Rights::default() }
+impl port::LoginState for RegistryCaller {
+    fn new(brokers: Brokers) -> RegistryCaller {
+        RegistryCaller { brokers, rights: Rights::default() }
     }
 
     fn brokers(&self) -> &Brokers {
@@ -41,7 +41,7 @@ impl port::Caller for Caller {
 
 /// The port of the schema registry.
 pub struct RegistryPort {
-    port: Port<Caller>,
+    port: Port<RegistryCaller>,
     waits: Jobs,
     reads: Jobs,
     decisions: Jobs,
@@ -60,9 +60,9 @@ impl RegistryPort {
         }
     }
 
-    async fn route(&self, request: &Request, mut call: Call) -> Result<Response, Refusal> {
+    async fn route(&self, request: &Request, mut call: Call) -> Result<Response, HttpRefusal> {
         let caller = self.port.logins.caller(request, call.connected()).await?;
-        let asked = match Asked::new(&request.method, &request.path, &request.query) {
+        let asked = match RoutedRequest::new(&request.method, &request.path, &request.query) {
             Ok(asked) => asked,
             Err(problem) => return Ok(problem.into()),
         };
@@ -132,13 +132,13 @@ impl Host for OnPort<'_> {
 
     async fn run<T: Send + 'static>(
         &self,
-        work: Work,
+        work: BlockingWork,
         job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
         let jobs = match work {
-            Work::Wait => &self.site.waits,
-            Work::Read => &self.site.reads,
-            Work::Decide => &self.site.decisions,
+            BlockingWork::Wait => &self.site.waits,
+            BlockingWork::Read => &self.site.reads,
+            BlockingWork::Decide => &self.site.decisions,
         };
         jobs.run(job).await?
     }

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::port::responses::{JSON, refused, response};
 use hutong_client::connection::{is_denial, server_error};
-use hutong_node::http::{Refusal, Response};
+use hutong_node::http::{HttpRefusal, Response};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 const VERSION_2: &str = "application/vnd.kafka.v2+json";
@@ -23,43 +23,43 @@ const VERSION_2: &str = "application/vnd.kafka.v2+json";
 pub const UNKNOWN: u16 = 504;
 
 /// A record's offset, or why it has none.
-pub type Fate = Result<i64, Refusal>;
+pub type RecordFate = Result<i64, HttpRefusal>;
 
 /// The fates of a request's records. Records that went into a batch together are a *part*.
-pub struct Written {
+pub struct WriteResults {
     /// The partition of each part, and the fate of its first record.
-    pub parts: Vec<(i32, Fate)>,
+    pub parts: Vec<(i32, RecordFate)>,
     /// For each record, its part and its index there.
     pub places: Vec<(usize, usize)>,
 }
 
 /// The form of a request that writes, and of its response.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Form {
+pub enum WriteForm {
     Value,
     Batch,
     Version2,
 }
 
 /// A request that is wrong in itself.
-pub fn bad(why: impl Into<String>) -> Refusal {
-    Refusal::new(400, why)
+pub fn bad(why: impl Into<String>) -> HttpRefusal {
+    HttpRefusal::new(400, why)
 }
 
 /// Whether the same request would be refused again.
-pub fn is_final(refusal: &Refusal) -> bool {
+pub fn is_final(refusal: &HttpRefusal) -> bool {
     refusal.status < 500 && refusal.status != 429
 }
 
 /// Turns the error code of a broker into a refusal.
-pub fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
+pub fn check(code: i16, message: Option<&StrBytes>) -> Result<(), HttpRefusal> {
     let status = match ErrorCode(code) {
         ErrorCode::NONE => return Ok(()),
         ErrorCode::TOPIC_AUTHORIZATION_FAILED if message.is_none() => {
             let why = "an ACL is missing, or denies this: reading needs the right READ on the \
                        topic, writing needs WRITE, and a new topic CREATE; see 'hutong acl \
                        explain' and 'hutong acl allow'";
-            return Err(Refusal::new(403, why));
+            return Err(HttpRefusal::new(403, why));
         }
         code if is_denial(code) => 403,
         ErrorCode::POLICY_VIOLATION => 409,
@@ -67,26 +67,26 @@ pub fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
         ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP => 422,
         _ => 503,
     };
-    Err(Refusal::new(status, server_error(code, message)))
+    Err(HttpRefusal::new(status, server_error(code, message)))
 }
 
-impl Written {
+impl WriteResults {
     /// The response, with the fate of each record.
-    pub fn response(&self, form: Form) -> Response {
+    pub fn response(&self, form: WriteForm) -> Response {
         let failure = self.failure();
         let mut body = Vec::with_capacity(128 + 64 * self.places.len());
         match (form, &failure) {
-            (Form::Value, Some(failure)) => return refused(failure),
-            (Form::Value, None) => {
+            (WriteForm::Value, Some(failure)) => return refused(failure),
+            (WriteForm::Value, None) => {
                 self.put_record(&mut body, form, self.places[0]);
                 return response(200, JSON, body);
             }
             _ => body.push(b'{'),
         }
-        if let Some(Refusal { status, why }) = &failure {
+        if let Some(HttpRefusal { status, why }) = &failure {
             let _ = write!(body, r#""error_code":{status},"message":{},"#, json!(why));
         }
-        if form == Form::Version2 {
+        if form == WriteForm::Version2 {
             body.extend_from_slice(br#""key_schema_id":null,"value_schema_id":null,"#);
         }
         body.extend_from_slice(br#""offsets":["#);
@@ -95,12 +95,12 @@ impl Written {
             self.put_record(&mut body, form, *place);
         }
         body.extend_from_slice(b"]}");
-        let content_type = if form == Form::Version2 { VERSION_2 } else { JSON };
+        let content_type = if form == WriteForm::Version2 { VERSION_2 } else { JSON };
         response(failure.map_or(200, |failure| failure.status), content_type, body)
     }
 
     /// The status and the reason of the whole request, unless all its records are written.
-    fn failure(&self) -> Option<Refusal> {
+    fn failure(&self) -> Option<HttpRefusal> {
         let failures = self.parts.iter().filter_map(|(_, fate)| fate.as_ref().err());
         let worst =
             failures.max_by_key(|failure| (failure.status == UNKNOWN, is_final(failure)))?;
@@ -111,12 +111,12 @@ impl Written {
                 let (all, why) = (self.places.len(), &worst.why);
                 let said =
                     format!("only {written} of {all} records are written (see offsets): {why}");
-                Refusal::new(500, said)
+                HttpRefusal::new(500, said)
             }
         })
     }
 
-    fn put_record(&self, body: &mut Vec<u8>, form: Form, (part, index): (usize, usize)) {
+    fn put_record(&self, body: &mut Vec<u8>, form: WriteForm, (part, index): (usize, usize)) {
         let (partition, fate) = &self.parts[part];
         let _ = match (fate, form) {
             (Ok(first), _) => {
@@ -125,7 +125,7 @@ impl Written {
                 body.extend_from_slice(br#","offset":"#);
                 put_number(body, first + index as i64);
                 body.write_all(match form {
-                    Form::Version2 => br#","error_code":null,"error":null}"#,
+                    WriteForm::Version2 => br#","error_code":null,"error":null}"#,
                     _ => b"}",
                 })
             }
@@ -134,7 +134,7 @@ impl Written {
                 let mut told = json!({
                     "partition": partition, "offset": null, "status": status, "error": error
                 });
-                if form == Form::Version2 {
+                if form == WriteForm::Version2 {
                     // Confluent's codes tell errors that are final from those that may pass.
                     told["error_code"] = (if is_final(refusal) { 1 } else { 2 }).into();
                 }
@@ -164,10 +164,11 @@ mod tests {
             ([422, 503], 422),
             ([503, 503], 503),
         ] {
-            let fate = |status| if status == 200 { Ok(7) } else { Err(Refusal::new(status, "\"")) };
+            let fate =
+                |status| if status == 200 { Ok(7) } else { Err(HttpRefusal::new(status, "\"")) };
             let parts = statuses.map(|status| (0, fate(status))).to_vec();
-            let written = Written { parts, places: vec![(0, 0), (1, 0), (0, 1)] };
-            for form in [Form::Batch, Form::Version2] {
+            let written = WriteResults { parts, places: vec![(0, 0), (1, 0), (0, 1)] };
+            for form in [WriteForm::Batch, WriteForm::Version2] {
                 let response = written.response(form);
                 let body: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
                 assert_eq!(response.status, of_all, "{statuses:?}");

@@ -12,43 +12,43 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::answers::{Fate, UNKNOWN, check, is_final};
-use crate::json::Entry;
+use super::answers::{RecordFate, UNKNOWN, check, is_final};
+use crate::json::JsonRecord;
 use hutong_client::records::now_ms;
-use hutong_node::http::Refusal;
+use hutong_node::http::HttpRefusal;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
-    BATCH_HEADER_BYTES, CODEC_NONE, NewRecord, Producer, build_full_batch,
+    BATCH_HEADER_BYTES, BatchProducer, CODEC_NONE, NewRecord, build_full_batch,
 };
 use hutong_protocol::model::ids::TopicId;
 
 /// Records of one request, which are written together or not at all.
-pub struct Part {
-    pub entries: Vec<Entry>,
+pub struct RequestRecords {
+    pub entries: Vec<JsonRecord>,
     /// An upper bound for their size in a batch.
     pub bytes: usize,
     pub deadline: Instant,
-    pub tell: oneshot::Sender<Fate>,
+    pub tell: oneshot::Sender<RecordFate>,
 }
 
 /// The batch that is under way, or in doubt.
 struct Sealed {
     batch: Bytes,
-    parts: Vec<Part>,
+    parts: Vec<RequestRecords>,
     is_in_doubt: bool,
 }
 
 /// One caller's records for a partition. One batch is under way at a time, which keeps their order.
 #[derive(Default)]
-pub struct Backlog {
-    waiting: VecDeque<Part>,
+pub struct CallerBacklog {
+    waiting: VecDeque<RequestRecords>,
     sealed: Option<Sealed>,
     /// The topic to which the batches so far were sent.
     topic: Option<TopicId>,
     /// Whether the task of a leader looks after this partition.
     pub has_task: bool,
     /// The id and the next sequence number, once the partition has been given an id.
-    pub producer: Option<Producer>,
+    pub producer: Option<BatchProducer>,
     /// Whether an id was given up. The partition must never be given that id again.
     pub has_spent_id: bool,
     /// The most parts of the next batch, while the part that a leader refuses is searched for.
@@ -57,11 +57,11 @@ pub struct Backlog {
     /// it leads, so that no further batch gets into doubt for nothing.
     is_leader_suspect: bool,
     /// Why the last attempt has failed.
-    failure: Option<Refusal>,
+    failure: Option<HttpRefusal>,
 }
 
-impl Backlog {
-    pub fn push(&mut self, part: Part) {
+impl CallerBacklog {
+    pub fn push(&mut self, part: RequestRecords) {
         self.waiting.push_back(part);
     }
 
@@ -85,7 +85,10 @@ impl Backlog {
     /// before gets a new producer id, since it knows nothing of the sequence numbers so far.
     pub fn turn_to(&mut self, topic: TopicId) {
         if self.topic.replace(topic).is_some_and(|before| before != topic) {
-            self.give_up_batch(&Refusal::new(503, "another topic has taken the name meanwhile"));
+            self.give_up_batch(&HttpRefusal::new(
+                503,
+                "another topic has taken the name meanwhile",
+            ));
             self.spend_id();
         }
     }
@@ -97,14 +100,14 @@ impl Backlog {
         }
         let count = self.waiting.iter().take_while(|part| part.deadline <= now).count();
         if count > 0 {
-            let Refusal { status, why } = self.last_failure();
+            let HttpRefusal { status, why } = self.last_failure();
             let why = format!("nothing was written, so try again: {why}");
-            refuse(self.waiting.drain(..count), &Refusal::new(status, why));
+            refuse(self.waiting.drain(..count), &HttpRefusal::new(status, why));
         }
     }
 
     /// Notes that nothing could be sent. If the reason is final, all records are given up.
-    pub fn hold_up(&mut self, refusal: &Refusal) {
+    pub fn hold_up(&mut self, refusal: &HttpRefusal) {
         if is_final(refusal) {
             self.give_up_batch(refusal);
             refuse(self.waiting.drain(..), refusal);
@@ -113,7 +116,7 @@ impl Backlog {
         }
     }
 
-    /// The batch to send now, if there is one. [`Backlog::settle`] must follow.
+    /// The batch to send now, if there is one. [`CallerBacklog::settle`] must follow.
     pub fn seal(&mut self, batch_bytes_max: usize) -> Option<Bytes> {
         if self.sealed.is_none() {
             let producer = self.producer.filter(|_| !self.waiting.is_empty())?;
@@ -133,7 +136,7 @@ impl Backlog {
 
     /// Takes the leader's answer about the sealed batch, or the reason why there is none. Returns
     /// false if the next attempt should wait, and look for the leader first.
-    pub fn settle(&mut self, answer: Result<&PartitionProduceResponse, Refusal>) -> bool {
+    pub fn settle(&mut self, answer: Result<&PartitionProduceResponse, HttpRefusal>) -> bool {
         let Some(mut sealed) = self.sealed.take() else { return true };
         let code =
             answer.as_ref().map_or(ErrorCode::REQUEST_TIMED_OUT, |told| ErrorCode(told.error_code));
@@ -187,7 +190,7 @@ impl Backlog {
         is_shared_mistake
     }
 
-    fn acknowledge(&mut self, parts: Vec<Part>, base_offset: i64) {
+    fn acknowledge(&mut self, parts: Vec<RequestRecords>, base_offset: i64) {
         let mut count = 0;
         for part in parts {
             let _ = part.tell.send(Ok(base_offset + count));
@@ -202,10 +205,10 @@ impl Backlog {
 
     /// Gives up the batch that is in doubt. It may still appear, and the next batch would then pass
     /// for its repetition. So that one gets another producer id.
-    fn give_up_batch(&mut self, cause: &Refusal) {
+    fn give_up_batch(&mut self, cause: &HttpRefusal) {
         let Some(sealed) = self.sealed.take() else { return };
         let why = format!("it is unknown whether the records were written: {}", cause.why);
-        refuse(sealed.parts.into_iter(), &Refusal::new(UNKNOWN, why));
+        refuse(sealed.parts.into_iter(), &HttpRefusal::new(UNKNOWN, why));
         self.spend_id();
     }
 
@@ -213,14 +216,17 @@ impl Backlog {
         (self.producer, self.has_spent_id) = (None, true);
     }
 
-    fn last_failure(&self) -> Refusal {
-        let is_slow = || Refusal::new(503, "the partition's leader takes records too slowly");
+    fn last_failure(&self) -> HttpRefusal {
+        let is_slow = || HttpRefusal::new(503, "the partition's leader takes records too slowly");
         self.failure.clone().filter(|failure| !is_final(failure)).unwrap_or_else(is_slow)
     }
 }
 
 /// An uncompressed batch. Records without a timestamp get the present time.
-pub fn batch_of<'a>(entries: impl Iterator<Item = &'a Entry>, producer: Producer) -> Vec<u8> {
+pub fn batch_of<'a>(
+    entries: impl Iterator<Item = &'a JsonRecord>,
+    producer: BatchProducer,
+) -> Vec<u8> {
     let (mut entries, now) = (entries.peekable(), now_ms());
     let base = entries.peek().and_then(|first| first.timestamp).unwrap_or(now);
     let records = entries.map(|entry| {
@@ -231,7 +237,7 @@ pub fn batch_of<'a>(entries: impl Iterator<Item = &'a Entry>, producer: Producer
     build_full_batch(records, base, producer, CODEC_NONE).expect("only compression can fail")
 }
 
-fn refuse(parts: impl Iterator<Item = Part>, refusal: &Refusal) {
+fn refuse(parts: impl Iterator<Item = RequestRecords>, refusal: &HttpRefusal) {
     parts.for_each(|part| _ = part.tell.send(Err(refusal.clone())));
 }
 
@@ -241,27 +247,27 @@ mod tests {
 
     use super::*;
 
-    fn backlog(parts: usize) -> (Backlog, Vec<oneshot::Receiver<Fate>>) {
-        let producer = Some(Producer { id: 1, epoch: 0, base_sequence: 0 });
-        let mut backlog = Backlog { producer, ..Backlog::default() };
+    fn backlog(parts: usize) -> (CallerBacklog, Vec<oneshot::Receiver<RecordFate>>) {
+        let producer = Some(BatchProducer { id: 1, epoch: 0, base_sequence: 0 });
+        let mut backlog = CallerBacklog { producer, ..CallerBacklog::default() };
         let told = Vec::from_iter((0..parts).map(|_| push(&mut backlog)));
         (backlog, told)
     }
 
-    fn push(backlog: &mut Backlog) -> oneshot::Receiver<Fate> {
-        let ((tell, told), entries) = (oneshot::channel(), vec![Entry::default(); 2]);
-        backlog.push(Part { entries, bytes: 64, deadline: Instant::now(), tell });
+    fn push(backlog: &mut CallerBacklog) -> oneshot::Receiver<RecordFate> {
+        let ((tell, told), entries) = (oneshot::channel(), vec![JsonRecord::default(); 2]);
+        backlog.push(RequestRecords { entries, bytes: 64, deadline: Instant::now(), tell });
         told
     }
 
-    fn answer(backlog: &mut Backlog, code: ErrorCode) -> Bytes {
+    fn answer(backlog: &mut CallerBacklog, code: ErrorCode) -> Bytes {
         let batch = backlog.seal(1 << 20).unwrap();
         let answer = PartitionProduceResponse::default().with_error_code(code.0);
         backlog.settle(Ok(&answer.with_base_offset(10)));
         batch
     }
 
-    fn fates(told: &mut [oneshot::Receiver<Fate>]) -> Vec<Result<i64, u16>> {
+    fn fates(told: &mut [oneshot::Receiver<RecordFate>]) -> Vec<Result<i64, u16>> {
         told.iter_mut().map(|fate| fate.try_recv().unwrap().map_err(|why| why.status)).collect()
     }
 

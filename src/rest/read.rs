@@ -24,18 +24,18 @@ use super::limits::{
     REST_READS_MAX, REST_RECORDS_MAX, REST_WAIT_MAX,
 };
 use super::query::Query;
-use super::topics::{IfMissing, Topic, Topics, pause, retry};
+use super::topics::{IfMissing, RecentTopics, UsedTopic, pause, retry};
 use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 use crate::cli::position::Position;
 use crate::json::print;
 use crate::port::brokers::is_behind;
-use crate::port::link::Purpose;
+use crate::port::link::ConnectionPurpose;
 use crate::port::responses::{JSON, refused_with};
-use hutong_client::cluster::Key;
+use hutong_client::cluster::PartitionName;
 use hutong_client::records::leaders::TopicIds;
 use hutong_client::records::{FetchOptions, Fetched, fetch_request, fetched};
 use hutong_client::topic::offsets::{EARLIEST, LATEST};
-use hutong_node::http::{Refusal, Response};
+use hutong_node::http::{HttpRefusal, Response};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::units::{duration, size};
 
@@ -51,7 +51,7 @@ const ROUND_WAITS: (Duration, Duration) = (Duration::from_millis(20), Duration::
 const FETCH_BYTES_MIN: usize = 16 << 10;
 
 /// What a caller asks of a read.
-pub struct Asked {
+pub struct ReadOptions {
     from: Position,
     cursor: Option<Cursor>,
     partition: Option<i32>,
@@ -60,8 +60,8 @@ pub struct Asked {
     bytes_max: usize,
 }
 
-impl Asked {
-    pub fn new(query: &mut Query) -> Result<Asked, Refusal> {
+impl ReadOptions {
+    pub fn new(query: &mut Query) -> Result<ReadOptions, HttpRefusal> {
         let wait = |text: &str| match if text == "0" { Duration::ZERO } else { duration(text)? } {
             wait if wait <= REST_WAIT_MAX => Ok(wait),
             _ => Err(format!("give at most {REST_WAIT_MAX:?}, and then ask again")),
@@ -77,7 +77,7 @@ impl Asked {
             bytes @ 1..=REST_READ_BYTES_MAX => Ok(bytes),
             _ => Err(format!("give a size from 1 to {REST_READ_BYTES_MAX}")),
         })?;
-        Ok(Asked {
+        Ok(ReadOptions {
             from: from.unwrap_or(Position::BEGINNING),
             cursor,
             partition,
@@ -119,18 +119,18 @@ impl Reads {
     /// Answers a read.
     pub async fn read(
         &self,
-        topics: &Rc<Topics>,
+        topics: &Rc<RecentTopics>,
         name: &str,
-        mut asked: Asked,
-    ) -> Result<Response, Refusal> {
+        mut asked: ReadOptions,
+    ) -> Result<Response, HttpRefusal> {
         let why = "the node has too many reads under way: try again, or ask another node";
-        let _place = self.places.try_acquire().map_err(|_| Refusal::new(429, why))?;
+        let _place = self.places.try_acquire().map_err(|_| HttpRefusal::new(429, why))?;
         let began = Instant::now();
         let cursor = match asked.cursor.take() {
             Some(cursor) => cursor,
             None => retry(async || first_cursor(topics, name, &asked).await).await?,
         };
-        let mut read = Read { topics, name, asked, cursor, is_stale: false };
+        let mut read = RunningRead { topics, name, asked, cursor, is_stale: false };
         let (mut wait, mut failing_since) = (Duration::ZERO, None);
         loop {
             // A round that waits holds no room, since most such rounds find little or nothing.
@@ -141,7 +141,7 @@ impl Reads {
             let found = match read.round(wait).await {
                 Ok(ControlFlow::Break(gone)) => return Ok(gone),
                 Ok(ControlFlow::Continue(found)) => found,
-                Err(refusal) => Found { failure: Some(refusal), ..Found::default() },
+                Err(refusal) => RoundResult { failure: Some(refusal), ..RoundResult::default() },
             };
             let (lasted, limit) = (began.elapsed(), read.asked.wait);
             let may_go_on = lasted < limit.max(REST_READ_TIMEOUT);
@@ -162,19 +162,19 @@ impl Reads {
         }
     }
 
-    async fn take_room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Refusal> {
+    async fn take_room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, HttpRefusal> {
         let taken = self.room.clone().acquire_many_owned(bytes.min(self.room_bytes) as u32);
         let why = "the node holds too many large responses at once: try again";
         let taken = timeout(REST_READ_TIMEOUT, taken).await.ok().and_then(Result::ok);
-        taken.ok_or_else(|| Refusal::new(503, why))
+        taken.ok_or_else(|| HttpRefusal::new(503, why))
     }
 
     async fn respond(
         &self,
-        found: Found,
+        found: RoundResult,
         mut cursor: Cursor,
         room: Option<OwnedSemaphorePermit>,
-    ) -> Result<Response, Refusal> {
+    ) -> Result<Response, HttpRefusal> {
         cursor.turn += usize::from(found.count > 0);
         let mut end = format!(r#"],"next":"{cursor}""#);
         if !found.unavailable.is_empty() {
@@ -194,37 +194,40 @@ impl Reads {
 
 /// The result of a round.
 #[derive(Default)]
-struct Found {
+struct RoundResult {
     /// The records as JSON objects, with commas between them.
     records: Vec<u8>,
     count: usize,
     has_moved: bool,
     /// The partitions that couldn't be read, and the reason for one of them.
     unavailable: Vec<i32>,
-    failure: Option<Refusal>,
+    failure: Option<HttpRefusal>,
 }
 
-impl Found {
-    fn fail(&mut self, partitions: &[i32], refusal: Refusal) {
+impl RoundResult {
+    fn fail(&mut self, partitions: &[i32], refusal: HttpRefusal) {
         self.unavailable.extend(partitions);
         self.failure = self.failure.take().filter(is_final).or(Some(refusal));
     }
 }
 
 /// A read that is under way.
-struct Read<'a> {
-    topics: &'a Rc<Topics>,
+struct RunningRead<'a> {
+    topics: &'a Rc<RecentTopics>,
     name: &'a str,
-    asked: Asked,
+    asked: ReadOptions,
     cursor: Cursor,
     /// Whether the last round has failed, so that the leaders must be looked up again.
     is_stale: bool,
 }
 
-impl Read<'_> {
+impl RunningRead<'_> {
     /// Fetches once, and moves the cursor behind what is found. It breaks with a response if the
     /// cursor's position is gone.
-    async fn round(&mut self, wait: Duration) -> Result<ControlFlow<Response, Found>, Refusal> {
+    async fn round(
+        &mut self,
+        wait: Duration,
+    ) -> Result<ControlFlow<Response, RoundResult>, HttpRefusal> {
         let topic = self.topic().await?;
         if !self.fits(&topic) {
             return self.of_another_topic(&topic).await.map(ControlFlow::Break);
@@ -233,7 +236,7 @@ impl Read<'_> {
             // A partition that the cursor doesn't name was added later, and is read from its start.
             self.cursor.offsets.resize(partition_count(&topic)?, 0);
         }
-        let mut found = Found::default();
+        let mut found = RoundResult::default();
         let mut all = self.fetch(&topic, wait, &mut found).await;
         let is_outside = |fetched: &&Fetched| fetched.code == ErrorCode::OFFSET_OUT_OF_RANGE;
         let outside =
@@ -250,15 +253,15 @@ impl Read<'_> {
         Ok(ControlFlow::Continue(found))
     }
 
-    fn fits(&self, topic: &Topic) -> bool {
+    fn fits(&self, topic: &UsedTopic) -> bool {
         topic.id == self.cursor.topic && self.has_partitions_in(topic)
     }
 
-    fn has_partitions_in(&self, topic: &Topic) -> bool {
+    fn has_partitions_in(&self, topic: &UsedTopic) -> bool {
         self.cursor.partitions().end as usize <= topic.leaders.len()
     }
 
-    async fn topic(&self) -> Result<Rc<Topic>, Refusal> {
+    async fn topic(&self) -> Result<Rc<UsedTopic>, HttpRefusal> {
         if !self.is_stale {
             let topic = self.topics.recent(self.name, IfMissing::Refuse).await?;
             if self.fits(&topic) {
@@ -271,9 +274,9 @@ impl Read<'_> {
     /// Asks all leaders at the same time. Returns what they have, by partition.
     async fn fetch(
         &mut self,
-        topic: &Rc<Topic>,
+        topic: &Rc<UsedTopic>,
         wait: Duration,
-        found: &mut Found,
+        found: &mut RoundResult,
     ) -> BTreeMap<i32, Fetched> {
         let led = topic.by_leader(self.cursor.in_turn());
         let wanted = self.asked.bytes_max.min(self.asked.records_max * FETCH_BYTES_MIN);
@@ -310,11 +313,11 @@ impl Read<'_> {
         &mut self,
         fetched: &Fetched,
         bytes_left: &mut u64,
-        found: &mut Found,
-    ) -> Result<(), Refusal> {
+        found: &mut RoundResult,
+    ) -> Result<(), HttpRefusal> {
         check(fetched.code.0, None)?;
         let (asked, place) = (&self.asked, (self.name, fetched.partition));
-        let is_full = |found: &Found| {
+        let is_full = |found: &RoundResult| {
             found.count >= asked.records_max || found.records.len() >= asked.bytes_max
         };
         if is_full(found) {
@@ -328,7 +331,7 @@ impl Read<'_> {
             found.count += 1;
             if is_full(found) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        let next = next.map_err(|why| Refusal::new(500, format!("{why:#}")))?;
+        let next = next.map_err(|why| HttpRefusal::new(500, format!("{why:#}")))?;
         found.has_moved |= next > fetched.from;
         *self.cursor.offset(fetched.partition) = next;
         Ok(())
@@ -336,7 +339,7 @@ impl Read<'_> {
 
     /// The response to a cursor of a deleted topic with the same name, of a mirror's source, or of
     /// partitions that a restore has undone.
-    async fn of_another_topic(&self, topic: &Topic) -> Result<Response, Refusal> {
+    async fn of_another_topic(&self, topic: &UsedTopic) -> Result<Response, HttpRefusal> {
         if self.topics.confirm(self.name, Some(topic.id)).await? != topic.leaders.len() {
             return Err(is_behind());
         }
@@ -349,11 +352,15 @@ impl Read<'_> {
         }
         let why = "the cursor belongs to another topic, or to an earlier one of this name: go on \
                    with next, which is this topic's beginning";
-        Ok(refused_with(&Refusal::new(410, why), fields))
+        Ok(refused_with(&HttpRefusal::new(410, why), fields))
     }
 
     /// The response to a cursor that retention has passed, or that lies beyond the end.
-    async fn out_of_range(&self, topic: &Topic, partitions: &[i32]) -> Result<Response, Refusal> {
+    async fn out_of_range(
+        &self,
+        topic: &UsedTopic,
+        partitions: &[i32],
+    ) -> Result<Response, HttpRefusal> {
         let (mut next, mut gaps) = (self.cursor.clone(), Vec::new());
         let firsts = offsets_at(self.topics, topic, partitions, EARLIEST).await?;
         let ends = offsets_at(self.topics, topic, partitions, LATEST).await?;
@@ -377,21 +384,21 @@ impl Read<'_> {
             json!({ "partition": partition, "offset": from, "next_offset": to })
         });
         let fields = json!({ "next": next.to_string(), "gaps": Vec::from_iter(gaps) });
-        Ok(refused_with(&Refusal::new(410, cause + ": go on with next"), fields))
+        Ok(refused_with(&HttpRefusal::new(410, cause + ": go on with next"), fields))
     }
 }
 
 async fn fetch_from(
-    topics: &Topics,
-    topic: &Topic,
+    topics: &RecentTopics,
+    topic: &UsedTopic,
     leader: i32,
-    from: &[(Key, i64)],
+    from: &[(PartitionName, i64)],
     options: FetchOptions,
-) -> Result<Vec<Fetched>, Refusal> {
-    let failed = |why: anyhow::Error| Refusal::new(503, format!("{why:#}"));
+) -> Result<Vec<Fetched>, HttpRefusal> {
+    let failed = |why: anyhow::Error| HttpRefusal::new(503, format!("{why:#}"));
     let ids = TopicIds::from([(topic.name.clone(), topic.id)]);
     let request = fetch_request(from, &ids, options).map_err(failed)?;
-    let link = topics.brokers.link(leader, Purpose::Fetch).await?;
+    let link = topics.brokers.link(leader, ConnectionPurpose::Fetch).await?;
     let (mut link, answer) = link.ask(FETCH_VERSION, &request, options.wait).await?;
     let throttle_ms = answer.throttle_time_ms;
     link.pause(throttle_ms);
@@ -399,24 +406,28 @@ async fn fetch_from(
     let all = fetched(&request, answer, from).map_err(failed)?;
     // A quota may have kept records back, and the caller must not take that for the end.
     if throttle_ms > 0 && all.iter().all(|part| part.is_empty() && part.code == ErrorCode::NONE) {
-        return Err(Refusal::new(429, "the user has used up its quota consumer_byte_rate"));
+        return Err(HttpRefusal::new(429, "the user has used up its quota consumer_byte_rate"));
     }
     Ok(all)
 }
 
 /// The cursor of a read that names a position.
-async fn first_cursor(topics: &Topics, name: &str, asked: &Asked) -> Result<Cursor, Refusal> {
+async fn first_cursor(
+    topics: &RecentTopics,
+    name: &str,
+    asked: &ReadOptions,
+) -> Result<Cursor, HttpRefusal> {
     let topic = topics.ask(name, IfMissing::Refuse).await?;
     asked.partition.map_or(Ok(()), |partition| topic.check_partition(partition))?;
     cursor_at(topics, &topic, asked.partition, asked.from).await
 }
 
 async fn cursor_at(
-    topics: &Topics,
-    topic: &Topic,
+    topics: &RecentTopics,
+    topic: &UsedTopic,
     only: Option<i32>,
     from: Position,
-) -> Result<Cursor, Refusal> {
+) -> Result<Cursor, HttpRefusal> {
     let partitions = match only {
         Some(partition) => vec![partition],
         None => Vec::from_iter(0..partition_count(topic)? as i32),
@@ -445,11 +456,11 @@ async fn cursor_at(
 
 /// The offset at a time, for each of these partitions.
 async fn offsets_at(
-    topics: &Topics,
-    topic: &Topic,
+    topics: &RecentTopics,
+    topic: &UsedTopic,
     partitions: &[i32],
     time: i64,
-) -> Result<BTreeMap<i32, i64>, Refusal> {
+) -> Result<BTreeMap<i32, i64>, HttpRefusal> {
     let mut all = BTreeMap::new();
     for (leader, partitions) in topic.by_leader(partitions.iter().copied()) {
         let offsets = topics.brokers.offsets(leader, &topic.name, &partitions, time).await?;
@@ -461,7 +472,7 @@ async fn offsets_at(
 }
 
 /// How many partitions a cursor of the whole topic has.
-fn partition_count(topic: &Topic) -> Result<usize, Refusal> {
+fn partition_count(topic: &UsedTopic) -> Result<usize, HttpRefusal> {
     match topic.leaders.len() {
         count @ ..=REST_CURSOR_PARTITIONS_MAX => Ok(count),
         count => Err(bad(format!(

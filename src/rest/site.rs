@@ -6,12 +6,12 @@ use std::time::Duration;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-use super::answers::{Form, bad};
+use super::answers::{WriteForm, bad};
 use super::forms::{self, Embedded, OF_VALUE};
 use super::limits::REST_BODY_BYTES_MAX;
 use super::query::Query;
-use super::read::{Asked, OF_READ, Reads};
-use super::topics::Topics;
+use super::read::{OF_READ, ReadOptions, Reads};
+use super::topics::RecentTopics;
 use super::write::Writers;
 use crate::page::entrance::Entrance;
 use crate::port::brokers::Brokers;
@@ -20,13 +20,13 @@ use crate::port::responses::{JSON, refused, response};
 use crate::port::{self, Port, matches};
 use hutong_client::cluster::metadata_request;
 use hutong_node::config::RestConfig;
-use hutong_node::http::{Call, Refusal, Request, Response, Site};
+use hutong_node::http::{Call, HttpRefusal, Request, Response, Site};
 use hutong_tls::server::Handshake;
 
 /// What a request asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Action {
-    Write(Form),
+    Write(WriteForm),
     Read,
     Topics,
     Brokers,
@@ -35,10 +35,10 @@ enum Action {
 
 /// The method, the path, the action and the parameters of each route. `openapi.json` has the same.
 const ROUTES: [(&str, &str, Action, &[&str]); 8] = [
-    ("POST", "/topics/{topic}/records", Action::Write(Form::Value), OF_VALUE),
-    ("POST", "/topics/{topic}/batch", Action::Write(Form::Batch), &[]),
-    ("POST", "/topics/{topic}", Action::Write(Form::Version2), &[]),
-    ("POST", "/topics/{topic}/partitions/{partition}", Action::Write(Form::Version2), &[]),
+    ("POST", "/topics/{topic}/records", Action::Write(WriteForm::Value), OF_VALUE),
+    ("POST", "/topics/{topic}/batch", Action::Write(WriteForm::Batch), &[]),
+    ("POST", "/topics/{topic}", Action::Write(WriteForm::Version2), &[]),
+    ("POST", "/topics/{topic}/partitions/{partition}", Action::Write(WriteForm::Version2), &[]),
     ("GET", "/topics/{topic}/records", Action::Read, OF_READ),
     ("GET", "/topics", Action::Topics, &[]),
     ("GET", "/brokers", Action::Brokers, &[]),
@@ -46,14 +46,14 @@ const ROUTES: [(&str, &str, Action, &[&str]); 8] = [
 ];
 
 /// All that the requests with one login share.
-struct Caller {
-    topics: Rc<Topics>,
+struct RecordsCaller {
+    topics: Rc<RecentTopics>,
     writers: Writers,
 }
 
-impl port::Caller for Caller {
-    fn new(brokers: Brokers) -> Caller {
-        Caller { topics: Rc::new(Topics::new(brokers)), writers: Writers::default() }
+impl port::LoginState for RecordsCaller {
+    fn new(brokers: Brokers) -> RecordsCaller {
+        RecordsCaller { topics: Rc::new(RecentTopics::new(brokers)), writers: Writers::default() }
     }
 
     fn brokers(&self) -> &Brokers {
@@ -67,7 +67,7 @@ impl port::Caller for Caller {
 
 /// The port for records over HTTP.
 pub struct Rest {
-    port: Port<Caller>,
+    port: Port<RecordsCaller>,
     reads: Reads,
     /// The most bytes of all large bodies together.
     room: usize,
@@ -78,7 +78,7 @@ impl Rest {
         Rest { port: Port::new(config, entrance), reads: Reads::new(room), room }
     }
 
-    async fn route(&self, request: &Request, mut call: Call) -> Result<Response, Refusal> {
+    async fn route(&self, request: &Request, mut call: Call) -> Result<Response, HttpRefusal> {
         let is_asked = |(method, path, ..): &&(&str, &str, Action, &[&str])| {
             *method == request.method && matches(path, &request.path)
         };
@@ -96,7 +96,8 @@ impl Rest {
             call.begin_work();
             return match action {
                 Action::Read => {
-                    Box::pin(self.reads.read(&caller.topics, &topic, Asked::new(&mut query)?)).await
+                    Box::pin(self.reads.read(&caller.topics, &topic, ReadOptions::new(&mut query)?))
+                        .await
                 }
                 _ => Box::pin(self.list(&caller, action)).await,
             };
@@ -106,9 +107,9 @@ impl Rest {
         query.add_headers(request, parameters)?;
         forms::check_encoding(request)?;
         let entries = match form {
-            Form::Value => forms::value(&mut query, call.body(bytes_max).await?)?,
-            Form::Batch => forms::batch(&call.body(bytes_max).await?)?,
-            Form::Version2 => {
+            WriteForm::Value => forms::value(&mut query, call.body(bytes_max).await?)?,
+            WriteForm::Batch => forms::batch(&call.body(bytes_max).await?)?,
+            WriteForm::Version2 => {
                 let partition = steps.nth(1).map(str::parse::<i32>).transpose();
                 let partition = partition.map_err(|_| bad("the path's partition is no number"))?;
                 forms::version_2(Embedded::of(request)?, partition, &call.body(bytes_max).await?)?
@@ -120,7 +121,7 @@ impl Rest {
     }
 
     /// Lists the topics that the caller may see, or the brokers, as Confluent's API does.
-    async fn list(&self, caller: &Caller, action: Action) -> Result<Response, Refusal> {
+    async fn list(&self, caller: &RecordsCaller, action: Action) -> Result<Response, HttpRefusal> {
         let request = metadata_request((action == Action::Brokers).then_some(&[][..]), false);
         let told = caller.topics.brokers.metadata(self.port.node.first_broker(), &request).await?;
         let list: Value = match action {
@@ -162,7 +163,7 @@ fn no_route(path: &str) -> Response {
     let methods = ROUTES.iter().filter(|(_, pattern, ..)| matches(pattern, path));
     let methods = Vec::from_iter(methods.map(|(method, ..)| *method)).join(", ");
     if !methods.is_empty() {
-        let refusal = Refusal::new(405, format!("this path takes only {methods}"));
+        let refusal = HttpRefusal::new(405, format!("this path takes only {methods}"));
         return refused(&refusal).with_header("allow", &methods.replace("GET", "GET, HEAD"));
     }
     let why = match path.starts_with("/consumers") {
@@ -174,5 +175,5 @@ fn no_route(path: &str) -> Response {
             format!("there is no such path: this port has {}", routes.join(", "))
         }
     };
-    refused(&Refusal::new(404, why))
+    refused(&HttpRefusal::new(404, why))
 }

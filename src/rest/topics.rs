@@ -15,7 +15,7 @@ use super::limits::REST_READ_TIMEOUT;
 use crate::port::brokers::{Brokers, is_behind};
 use crate::port::limits::{PORT_LINK_IDLE, PORT_METADATA_AGE};
 use hutong_client::cluster::{metadata_request, topic};
-use hutong_node::http::Refusal;
+use hutong_node::http::HttpRefusal;
 use hutong_node::mail::WriteRules;
 use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -26,7 +26,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// A topic with at least one partition.
-pub struct Topic {
+pub struct UsedTopic {
     pub name: TopicName,
     pub id: TopicId,
     /// The broker that leads each partition, or -1.
@@ -35,7 +35,7 @@ pub struct Topic {
     asked: Instant,
 }
 
-impl Topic {
+impl UsedTopic {
     /// The broker that leads a partition, or -1.
     pub fn leader(&self, partition: i32) -> i32 {
         self.leaders.get(partition as usize).copied().unwrap_or(-1)
@@ -50,7 +50,7 @@ impl Topic {
     }
 
     /// Fails if the topic lacks a partition that the caller has named.
-    pub fn check_partition(&self, partition: i32) -> Result<(), Refusal> {
+    pub fn check_partition(&self, partition: i32) -> Result<(), HttpRefusal> {
         let last = self.leaders.len() as i32 - 1;
         if (0..=last).contains(&partition) {
             return Ok(());
@@ -59,7 +59,7 @@ impl Topic {
             "there is no partition {partition}, since the topic's last one is {last}: name \
              another, or none"
         );
-        Err(Refusal::new(404, why))
+        Err(HttpRefusal::new(404, why))
     }
 }
 
@@ -71,20 +71,24 @@ pub enum IfMissing {
 }
 
 /// The topics that a caller has used lately.
-pub struct Topics {
+pub struct RecentTopics {
     pub brokers: Brokers,
-    known: RefCell<HashMap<String, Rc<Topic>>>,
+    known: RefCell<HashMap<String, Rc<UsedTopic>>>,
     /// Held while this node is asked, so that concurrent requests share one question.
     asking: Mutex<()>,
 }
 
-impl Topics {
-    pub fn new(brokers: Brokers) -> Topics {
-        Topics { brokers, known: RefCell::default(), asking: Mutex::new(()) }
+impl RecentTopics {
+    pub fn new(brokers: Brokers) -> RecentTopics {
+        RecentTopics { brokers, known: RefCell::default(), asking: Mutex::new(()) }
     }
 
     /// The topic as it was a moment ago.
-    pub async fn recent(&self, name: &str, if_missing: IfMissing) -> Result<Rc<Topic>, Refusal> {
+    pub async fn recent(
+        &self,
+        name: &str,
+        if_missing: IfMissing,
+    ) -> Result<Rc<UsedTopic>, HttpRefusal> {
         match self.known(name).filter(|topic| topic.asked.elapsed() < PORT_METADATA_AGE) {
             Some(topic) => Ok(topic),
             None => self.present(name, if_missing).await,
@@ -92,12 +96,20 @@ impl Topics {
     }
 
     /// The topic as it is now. Waits while it is being created.
-    pub async fn present(&self, name: &str, if_missing: IfMissing) -> Result<Rc<Topic>, Refusal> {
+    pub async fn present(
+        &self,
+        name: &str,
+        if_missing: IfMissing,
+    ) -> Result<Rc<UsedTopic>, HttpRefusal> {
         Box::pin(retry(async || self.ask(name, if_missing).await)).await
     }
 
     /// Asks for the topic once.
-    pub async fn ask(&self, name: &str, if_missing: IfMissing) -> Result<Rc<Topic>, Refusal> {
+    pub async fn ask(
+        &self,
+        name: &str,
+        if_missing: IfMissing,
+    ) -> Result<Rc<UsedTopic>, HttpRefusal> {
         let wanted = Instant::now();
         let asking = self.asking.lock().await;
         if let Some(topic) = self.known(name).filter(|topic| topic.asked > wanted) {
@@ -117,7 +129,7 @@ impl Topics {
         partitions.sort_by_key(|partition| partition.partition_index);
         let leaders = partitions.iter().map(|partition| *partition.leader_id).collect();
         let id = TopicId(*told.topic_id.as_bytes());
-        let found = Rc::new(Topic { name: topic(name), id, leaders, rules, asked });
+        let found = Rc::new(UsedTopic { name: topic(name), id, leaders, rules, asked });
         self.known.borrow_mut().insert(name.to_owned(), found.clone());
         Ok(found)
     }
@@ -125,7 +137,7 @@ impl Topics {
     /// Fails unless the controller has the same id for this name, or none. This node may not have
     /// heard of the last change yet, and a caller must not give up because of that. Returns the
     /// controller's number of partitions.
-    pub async fn confirm(&self, name: &str, id: Option<TopicId>) -> Result<usize, Refusal> {
+    pub async fn confirm(&self, name: &str, id: Option<TopicId>) -> Result<usize, HttpRefusal> {
         let own = self.brokers.node.first_broker();
         let controller = self.brokers.metadata(own, &metadata_request(Some(&[]), false)).await?;
         let controller = Some(*controller.controller_id).filter(|id| *id >= 0);
@@ -147,16 +159,16 @@ impl Topics {
         self.brokers.tidy() || !known.is_empty()
     }
 
-    fn known(&self, name: &str) -> Option<Rc<Topic>> {
+    fn known(&self, name: &str) -> Option<Rc<UsedTopic>> {
         self.known.borrow().get(name).cloned()
     }
 
-    async fn explain(&self, name: &str, if_missing: IfMissing, code: ErrorCode) -> Refusal {
+    async fn explain(&self, name: &str, if_missing: IfMissing, code: ErrorCode) -> HttpRefusal {
         match code {
             ErrorCode::INVALID_TOPIC_EXCEPTION => {
                 let why =
                     "a topic's name has up to 249 of a-z A-Z 0-9 . _ -, and is neither . nor ..";
-                Refusal::new(400, why)
+                HttpRefusal::new(400, why)
             }
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
                 let why = match if_missing {
@@ -166,7 +178,7 @@ impl Topics {
                     ),
                     IfMissing::Refuse => format!("there is no topic {name}: check its name"),
                 };
-                self.confirm(name, None).await.err().unwrap_or_else(|| Refusal::new(404, why))
+                self.confirm(name, None).await.err().unwrap_or_else(|| HttpRefusal::new(404, why))
             }
             _ => check(code.0, None).err().unwrap_or_else(is_behind),
         }
@@ -174,7 +186,7 @@ impl Topics {
 }
 
 /// Repeats an attempt until it succeeds, fails for good, or has failed for too long.
-pub async fn retry<T>(attempt: impl AsyncFn() -> Result<T, Refusal>) -> Result<T, Refusal> {
+pub async fn retry<T>(attempt: impl AsyncFn() -> Result<T, HttpRefusal>) -> Result<T, HttpRefusal> {
     let began = Instant::now();
     loop {
         match attempt().await {
@@ -190,6 +202,6 @@ pub async fn pause(failing_since: Instant) {
     sleep((failing_since.elapsed() / 2).clamp(PAUSE_MIN, PAUSE_MAX)).await;
 }
 
-fn only_topic(mut answer: MetadataResponse) -> Result<MetadataResponseTopic, Refusal> {
+fn only_topic(mut answer: MetadataResponse) -> Result<MetadataResponseTopic, HttpRefusal> {
     answer.topics.pop().ok_or_else(is_behind)
 }

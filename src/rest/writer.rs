@@ -14,14 +14,14 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
-use super::backlog::{Backlog, Part};
+use super::backlog::{CallerBacklog, RequestRecords};
 use super::limits::REST_PRODUCE_BYTES_MAX;
-use super::topics::{IfMissing, Topic, Topics, pause};
+use super::topics::{IfMissing, RecentTopics, UsedTopic, pause};
 use crate::port::limits::{PORT_BROKER_TIMEOUT, PORT_CALLER_IDLE};
-use crate::port::link::{Link, Purpose};
+use crate::port::link::{ConnectionPurpose, IdleConnection};
 use hutong_client::topic::offsets::LATEST;
-use hutong_node::http::Refusal;
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_node::http::HttpRefusal;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 
 /// The first version of Produce that has topic ids. A name may pass to another topic while a batch
 /// is under way.
@@ -31,29 +31,29 @@ const ACKS_DURABLE: i16 = 5;
 /// How often the records that wait for the end of a quota's pause are checked for their deadlines.
 const PAUSE_STEP: Duration = Duration::from_millis(250);
 
-pub struct Writer {
-    topics: Rc<Topics>,
-    topic: RefCell<Rc<Topic>>,
-    backlogs: RefCell<BTreeMap<i32, Backlog>>,
+pub struct TopicWriter {
+    topics: Rc<RecentTopics>,
+    topic: RefCell<Rc<UsedTopic>>,
+    backlogs: RefCell<BTreeMap<i32, CallerBacklog>>,
     /// The partitions with records, by the leader to which they are sent. Each leader here has a
     /// task. Only that task takes a partition away, so no other sends it meanwhile.
     busy: RefCell<BTreeMap<i32, Vec<i32>>>,
     /// The newest producer id, for the partitions that have none yet.
-    producer: Cell<Option<Producer>>,
+    producer: Cell<Option<BatchProducer>>,
     /// Counts the Produce requests. Records without keys go to the next partition after each.
     turn: Cell<usize>,
     used: Cell<Instant>,
 }
 
-impl Writer {
-    pub fn new(topics: Rc<Topics>, topic: Rc<Topic>) -> Writer {
+impl TopicWriter {
+    pub fn new(topics: Rc<RecentTopics>, topic: Rc<UsedTopic>) -> TopicWriter {
         let (backlogs, busy, producer) = Default::default();
         let (turn, used) = (Cell::new(fastrand::u32(..) as usize), Cell::new(Instant::now()));
-        Writer { topics, topic: RefCell::new(topic), backlogs, busy, producer, turn, used }
+        TopicWriter { topics, topic: RefCell::new(topic), backlogs, busy, producer, turn, used }
     }
 
     /// Takes the topic's newest metadata.
-    pub fn follow(&self, topic: &Rc<Topic>) {
+    pub fn follow(&self, topic: &Rc<UsedTopic>) {
         self.topic.replace(topic.clone());
     }
 
@@ -64,7 +64,8 @@ impl Writer {
         let count = topic.leaders.len();
         let first = self.turn.get() % count;
         let is_sound = |partition: &i32| {
-            topic.leader(*partition) >= 0 && !backlogs.get(partition).is_some_and(Backlog::is_stuck)
+            topic.leader(*partition) >= 0
+                && !backlogs.get(partition).is_some_and(CallerBacklog::is_stuck)
         };
         let mut in_turn = (first..count).chain(0..first).map(|partition| partition as i32);
         in_turn.find(is_sound).unwrap_or(first as i32)
@@ -76,7 +77,7 @@ impl Writer {
     }
 
     /// Writes records. Their fate is told to the part's channel.
-    pub fn send(self: &Rc<Self>, partition: i32, part: Part) {
+    pub fn send(self: &Rc<Self>, partition: i32, part: RequestRecords) {
         let mut backlogs = self.backlogs.borrow_mut();
         let backlog = backlogs.entry(partition).or_default();
         backlog.push(part);
@@ -141,14 +142,14 @@ impl Writer {
 
     /// Sends a batch of each partition. Returns false if one of them has to be tried again. An
     /// error means that nothing was sent.
-    async fn round(&self, leader: i32, partitions: &[i32]) -> Result<bool, Refusal> {
+    async fn round(&self, leader: i32, partitions: &[i32]) -> Result<bool, HttpRefusal> {
         let (brokers, topic) = (&self.topics.brokers, self.topic.borrow().clone());
         for partition in partitions {
             self.backlogs.borrow_mut().entry(*partition).or_default().turn_to(topic.id);
         }
         self.give_ids(partitions).await?;
         let unproven = self.probe(leader, &topic, partitions).await?;
-        let link = brokers.link(leader, Purpose::Produce).await?;
+        let link = brokers.link(leader, ConnectionPurpose::Produce).await?;
         if link.paused_until > Instant::now() {
             self.sit_out(link, partitions).await;
             return Ok(true);
@@ -170,7 +171,7 @@ impl Writer {
         let told = answer.iter().flat_map(|answer| &answer.responses);
         let told = told.flat_map(|topic| &topic.partition_responses);
         let told = BTreeMap::from_iter(told.map(|told| (told.index, told)));
-        let is_missing = || Refusal::new(503, "the leader's answer leaves out a partition");
+        let is_missing = || HttpRefusal::new(503, "the leader's answer leaves out a partition");
         let why_untold = || answer.as_ref().err().cloned().unwrap_or_else(is_missing);
         let (mut backlogs, mut has_worked) = (self.backlogs.borrow_mut(), unproven.is_empty());
         for partition in sent.iter().map(|data| data.index) {
@@ -182,7 +183,7 @@ impl Writer {
 
     fn request<'a>(
         &self,
-        topic: &Topic,
+        topic: &UsedTopic,
         partitions: impl Iterator<Item = &'a i32>,
     ) -> ProduceRequest {
         let (mut backlogs, mut bytes) = (self.backlogs.borrow_mut(), 0);
@@ -204,7 +205,7 @@ impl Writer {
     }
 
     /// Gives a producer id to each partition that has none.
-    async fn give_ids(&self, partitions: &[i32]) -> Result<(), Refusal> {
+    async fn give_ids(&self, partitions: &[i32]) -> Result<(), HttpRefusal> {
         let has_spent_id = |partition: &i32| self.backlogs.borrow()[partition].has_spent_id;
         if self.producer.get().is_none() || partitions.iter().any(has_spent_id) {
             self.producer.set(Some(Box::pin(self.topics.brokers.new_producer()).await?));
@@ -220,7 +221,12 @@ impl Writer {
 
     /// Asks a broker whether it leads the partitions that it has lately failed. Returns those that
     /// it still fails.
-    async fn probe(&self, leader: i32, topic: &Topic, all: &[i32]) -> Result<Vec<i32>, Refusal> {
+    async fn probe(
+        &self,
+        leader: i32,
+        topic: &UsedTopic,
+        all: &[i32],
+    ) -> Result<Vec<i32>, HttpRefusal> {
         let needs_probe = |partition: &i32| self.backlogs.borrow()[partition].needs_probe();
         let asked = Vec::from_iter(all.iter().copied().filter(needs_probe));
         if asked.is_empty() {
@@ -237,15 +243,15 @@ impl Writer {
 
     /// Waits for a part of a quota's pause. Records that were sent meanwhile would be in doubt at
     /// their deadline. Here they are certainly not written.
-    async fn sit_out(&self, link: Link, partitions: &[i32]) {
+    async fn sit_out(&self, link: IdleConnection, partitions: &[i32]) {
         let why = "the user has used up its quota producer_byte_rate";
-        self.hold_up(partitions, &Refusal::new(429, why));
+        self.hold_up(partitions, &HttpRefusal::new(429, why));
         let until = link.paused_until.min(Instant::now() + PAUSE_STEP);
         self.topics.brokers.keep(link);
         sleep_until(until).await;
     }
 
-    fn hold_up(&self, partitions: &[i32], refusal: &Refusal) {
+    fn hold_up(&self, partitions: &[i32], refusal: &HttpRefusal) {
         let mut backlogs = self.backlogs.borrow_mut();
         partitions
             .iter()

@@ -8,9 +8,9 @@ use crate::{avro, json, protobuf};
 pub struct Schema(OfFormat);
 
 enum OfFormat {
-    Avro(Box<avro::Schema>),
-    Protobuf(Box<protobuf::Schema>),
-    Json(Box<json::Schema>),
+    Avro(Box<avro::AvroSchema>),
+    Protobuf(Box<protobuf::ProtobufSchema>),
+    Json(Box<json::JsonSchema>),
 }
 
 /// Evaluates an expression with the schema of whichever format it is.
@@ -34,11 +34,11 @@ impl Schema {
     ) -> Result<Schema, Invalid> {
         check_size(text, references)?;
         Ok(Schema(match format {
-            Format::Avro => OfFormat::Avro(avro::Schema::parse(text, references)?.into()),
+            Format::Avro => OfFormat::Avro(avro::AvroSchema::parse(text, references)?.into()),
             Format::Protobuf => {
-                OfFormat::Protobuf(protobuf::Schema::parse(text, references)?.into())
+                OfFormat::Protobuf(protobuf::ProtobufSchema::parse(text, references)?.into())
             }
-            Format::Json => OfFormat::Json(json::Schema::parse(text, references)?.into()),
+            Format::Json => OfFormat::Json(json::JsonSchema::parse(text, references)?.into()),
         }))
     }
 

@@ -5,30 +5,30 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use super::limits::{REGISTRY_BACKOFF, SCHEMA_CACHE_BYTES_MAX, SCHEMA_CACHE_ENTRIES_MAX};
-use super::source::Failure;
+use super::source::RegistryFailure;
 use hutong_schema::Schema;
-use hutong_schema::wire::Name;
+use hutong_schema::wire::SchemaName;
 
 /// What a registry has answered when it was asked for a schema.
-pub(super) type Answer = Result<Arc<Schema>, Failure>;
+pub(super) type CachedAnswer = Result<Arc<Schema>, RegistryFailure>;
 
 /// The schemas of one registry, as one login sees them. Threads can share it.
 #[derive(Default)]
 pub struct Cache(Mutex<Entries>);
 
 /// An id or a GUID, and its context.
-type Key = (Name, String);
+type SchemaKey = (SchemaName, String);
 
 #[derive(Default)]
 struct Entries {
-    by_name: BTreeMap<Key, Entry>,
+    by_name: BTreeMap<SchemaKey, CacheEntry>,
     bytes: usize,
     /// Counts the uses of all entries.
     uses: u64,
 }
 
-struct Entry {
-    answer: Answer,
+struct CacheEntry {
+    answer: CachedAnswer,
     bytes: usize,
     asked_at: Instant,
     last_use: u64,
@@ -39,7 +39,7 @@ impl Cache {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn get(&self, context: &str, name: Name) -> Option<Answer> {
+    pub(super) fn get(&self, context: &str, name: SchemaName) -> Option<CachedAnswer> {
         let entries = &mut *self.entries();
         let entry = entries.by_name.get_mut(&(name, context.into()))?;
         entries.uses += 1;
@@ -50,7 +50,7 @@ impl Cache {
 
     /// Keeps an answer. To make room, failures go first, and then the schemas that weren't used for
     /// the longest time.
-    pub(super) fn insert(&self, context: &str, name: Name, answer: Answer) {
+    pub(super) fn insert(&self, context: &str, name: SchemaName, answer: CachedAnswer) {
         let key = (name, context.into());
         let bytes = answer.as_ref().map_or(0, |schema| schema.bytes());
         let entries = &mut *self.entries();
@@ -65,18 +65,18 @@ impl Cache {
         }
         entries.bytes += bytes;
         entries.uses += 1;
-        let entry = Entry { answer, bytes, asked_at: Instant::now(), last_use: entries.uses };
+        let entry = CacheEntry { answer, bytes, asked_at: Instant::now(), last_use: entries.uses };
         entries.by_name.insert(key, entry);
     }
 
     /// Lets the next record ask again for a schema that the registry didn't give.
-    pub fn forget(&self, context: &str, name: Name) {
+    pub fn forget(&self, context: &str, name: SchemaName) {
         self.entries().remove(&(name, context.into()));
     }
 }
 
 impl Entries {
-    fn remove(&mut self, key: &Key) {
+    fn remove(&mut self, key: &SchemaKey) {
         self.bytes -= self.by_name.remove(key).map_or(0, |entry| entry.bytes);
     }
 }

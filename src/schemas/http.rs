@@ -8,7 +8,7 @@ use ureq::http::{Method, Request};
 use ureq::{Agent, AsSendBody};
 
 use super::limits::REGISTRY_ANSWER_BYTES_MAX;
-use super::source::Source;
+use super::source::RegistrySource;
 use hutong_client::login::Login;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::names::Mechanism;
@@ -60,7 +60,7 @@ impl Http {
         &self.url
     }
 
-    /// Like [`Source::get`], for any method.
+    /// Like [`RegistrySource::get`], for any method.
     ///
     /// # Errors
     /// Why there is no answer by the time `until`.
@@ -110,7 +110,7 @@ impl Http {
     }
 }
 
-impl Source for Http {
+impl RegistrySource for Http {
     fn get(&self, path: &str, until: Instant) -> Result<(u16, Vec<u8>), String> {
         self.send(Method::GET, path, None, until)
     }

@@ -8,19 +8,19 @@ use serde::de::DeserializeOwned;
 
 use super::documents::{Compatibility, Document, Reference, Version, Which, name_in_words};
 use super::limits::REGISTRY_PAGE_VERSIONS;
-use super::source::{Failure, Source, in_path, read_answer};
+use super::source::{RegistryFailure, RegistrySource, in_path, read_answer};
 use hutong_protocol::model::text::printable;
 use hutong_schema::limits::{SCHEMA_BYTES_MAX, SCHEMA_REFERENCES_MAX};
 use hutong_schema::registry::subject;
-use hutong_schema::wire::Name;
+use hutong_schema::wire::SchemaName;
 use hutong_schema::{Format, Invalid, Policy, Referenced, Schema};
 
-type Result<T> = std::result::Result<T, Failure>;
+type RegistryResult<T> = std::result::Result<T, RegistryFailure>;
 
 /// A registry to read from. Each method fails with the first request that fails.
 #[derive(Clone, Copy)]
 pub struct Registry<'a> {
-    source: &'a dyn Source,
+    source: &'a dyn RegistrySource,
     timeout: Duration,
 }
 
@@ -32,19 +32,19 @@ struct Config {
 }
 
 #[derive(Deserialize)]
-struct Place {
+struct SubjectVersion {
     subject: String,
     version: i32,
 }
 
 impl<'a> Registry<'a> {
     /// `timeout` is the time for one request, or for one schema with all its references.
-    pub fn new(source: &'a dyn Source, timeout: Duration) -> Registry<'a> {
+    pub fn new(source: &'a dyn RegistrySource, timeout: Duration) -> Registry<'a> {
         Registry { source, timeout }
     }
 
     /// The answer to any GET request.
-    pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+    pub fn get<T: DeserializeOwned>(&self, path: &str) -> RegistryResult<T> {
         self.get_until(path, self.deadline())
     }
 
@@ -52,19 +52,19 @@ impl<'a> Registry<'a> {
         Instant::now() + self.timeout
     }
 
-    fn get_until<T: DeserializeOwned>(&self, path: &str, until: Instant) -> Result<T> {
+    fn get_until<T: DeserializeOwned>(&self, path: &str, until: Instant) -> RegistryResult<T> {
         read_answer(self.source.get(path, until))
     }
 
     /// The names of all subjects, in order.
-    pub fn subjects(&self, with_deleted: bool) -> Result<Vec<String>> {
+    pub fn subjects(&self, with_deleted: bool) -> RegistryResult<Vec<String>> {
         let mut subjects: Vec<String> = self.get(&format!("/subjects{}", deleted(with_deleted)))?;
         subjects.sort_unstable();
         Ok(subjects)
     }
 
     /// The numbers of a subject's versions, in order.
-    pub fn versions(&self, subject: &str, with_deleted: bool) -> Result<Vec<i32>> {
+    pub fn versions(&self, subject: &str, with_deleted: bool) -> RegistryResult<Vec<i32>> {
         let path = format!("/subjects/{}/versions{}", in_path(subject), deleted(with_deleted));
         let mut numbers: Vec<i32> = self.get(&path)?;
         numbers.sort_unstable();
@@ -72,17 +72,17 @@ impl<'a> Registry<'a> {
     }
 
     /// A version that isn't deleted.
-    pub fn version(&self, subject: &str, which: Which) -> Result<Version> {
+    pub fn version(&self, subject: &str, which: Which) -> RegistryResult<Version> {
         self.get(&path_of_version(subject, which, false)).map(Version::with_contexts)
     }
 
     /// A version, even if it is deleted softly.
-    pub fn version_even_if_deleted(&self, subject: &str, number: i32) -> Result<Version> {
+    pub fn version_even_if_deleted(&self, subject: &str, number: i32) -> RegistryResult<Version> {
         self.get(&path_of_version(subject, Which::Number(number), true)).map(Version::with_contexts)
     }
 
     /// The latest version of each subject, in the order of the subjects.
-    pub fn latest_versions(&self) -> Result<Vec<Version>> {
+    pub fn latest_versions(&self) -> RegistryResult<Vec<Version>> {
         let subjects = self.subjects(false)?;
         let mut listed = self.listed_versions(subjects.len());
         let latest = subjects.iter().filter_map(|subject| {
@@ -113,23 +113,23 @@ impl<'a> Registry<'a> {
     }
 
     /// The schema that an id or a GUID names.
-    pub fn by_name(&self, name: Name) -> Result<Document> {
+    pub fn by_name(&self, name: SchemaName) -> RegistryResult<Document> {
         self.get(&path_of(name))
     }
 
     /// The subjects and versions that have the schema of this id.
-    pub fn users(&self, id: u32) -> Result<Vec<(String, i32)>> {
-        let places: Vec<Place> = self.get(&format!("/schemas/ids/{id}/versions"))?;
+    pub fn users(&self, id: u32) -> RegistryResult<Vec<(String, i32)>> {
+        let places: Vec<SubjectVersion> = self.get(&format!("/schemas/ids/{id}/versions"))?;
         Ok(places.into_iter().map(|place| (place.subject, place.version)).collect())
     }
 
     /// The ids of the schemas that refer to a version.
-    pub fn referenced_by(&self, subject: &str, number: i32) -> Result<Vec<u32>> {
+    pub fn referenced_by(&self, subject: &str, number: i32) -> RegistryResult<Vec<u32>> {
         self.get(&format!("/subjects/{}/versions/{number}/referencedby", in_path(subject)))
     }
 
     /// The compatibility that holds for a subject, or else the registry's default.
-    pub fn compatibility(&self, subject: Option<&str>) -> Result<Compatibility> {
+    pub fn compatibility(&self, subject: Option<&str>) -> RegistryResult<Compatibility> {
         let own = subject.map(|subject| self.get(&format!("/config/{}", in_path(subject))));
         let own: Option<Config> = match own.transpose() {
             Err(failure) if failure.is_not_found() => None,
@@ -146,7 +146,9 @@ impl<'a> Registry<'a> {
         let level = match config.compatibility_level {
             Some(level) => level,
             None => self.get::<Config>("/config")?.compatibility_level.ok_or_else(|| {
-                Failure::Unusable("the registry names no compatibility level: check its URL".into())
+                RegistryFailure::Unusable(
+                    "the registry names no compatibility level: check its URL".into(),
+                )
             })?,
         };
         let is_lenient = config.compatibility_policy.is_some_and(|policy| policy == "LENIENT");
@@ -154,12 +156,12 @@ impl<'a> Registry<'a> {
     }
 
     /// Fetches the references of a schema, and parses it.
-    pub fn parse(&self, document: &Document) -> Result<Schema> {
+    pub fn parse(&self, document: &Document) -> RegistryResult<Schema> {
         self.parse_until(document, self.deadline())
     }
 
     /// The schema with which to decode the records that name this id or GUID.
-    pub(super) fn schema(&self, context: &str, name: Name) -> Result<Schema> {
+    pub(super) fn schema(&self, context: &str, name: SchemaName) -> RegistryResult<Schema> {
         let until = self.deadline();
         let query = match subject::join(context, "") {
             prefix if prefix.is_empty() => String::new(),
@@ -174,18 +176,18 @@ impl<'a> Registry<'a> {
         self.parse_until(&document, until)
     }
 
-    fn parse_until(&self, document: &Document, until: Instant) -> Result<Schema> {
+    fn parse_until(&self, document: &Document, until: Instant) -> RegistryResult<Schema> {
         let (bytes, seen, fetched) = (document.text.len(), Vec::new(), Vec::new());
-        let mut walk = Walk { registry: *self, until, bytes, seen, fetched };
+        let mut walk = ReferenceWalk { registry: *self, until, bytes, seen, fetched };
         walk.fetch(&document.references)?;
         let referenced = walk.fetched.iter().map(|(name, text)| Referenced { name, text });
         Schema::parse(document.format, &document.text, &Vec::from_iter(referenced))
-            .map_err(|Invalid(why)| Failure::Unusable(printable(&why)))
+            .map_err(|Invalid(why)| RegistryFailure::Unusable(printable(&why)))
     }
 }
 
 /// Collects the direct and indirect references of one schema.
-struct Walk<'a> {
+struct ReferenceWalk<'a> {
     registry: Registry<'a>,
     until: Instant,
     /// The size of the schema and of the references that are fetched.
@@ -196,15 +198,15 @@ struct Walk<'a> {
     fetched: Vec<(String, String)>,
 }
 
-impl Walk<'_> {
-    fn fetch(&mut self, references: &[Reference]) -> Result<()> {
+impl ReferenceWalk<'_> {
+    fn fetch(&mut self, references: &[Reference]) -> RegistryResult<()> {
         for Reference { name, subject, version } in references {
             if self.seen.contains(name) {
                 continue;
             }
             self.seen.push(name.clone());
             if self.seen.len() > SCHEMA_REFERENCES_MAX || self.bytes > SCHEMA_BYTES_MAX {
-                return Err(Failure::Unusable(format!(
+                return Err(RegistryFailure::Unusable(format!(
                     "the schema has more than {SCHEMA_REFERENCES_MAX} references, or more than \
                      {} MiB with them: make it smaller",
                     SCHEMA_BYTES_MAX >> 20
@@ -224,8 +226,8 @@ impl Walk<'_> {
     }
 }
 
-fn path_of(name: Name) -> String {
-    let kind = if matches!(name, Name::Id(_)) { "ids" } else { "guids" };
+fn path_of(name: SchemaName) -> String {
+    let kind = if matches!(name, SchemaName::Id(_)) { "ids" } else { "guids" };
     format!("/schemas/{kind}/{}", name_in_words(name))
 }
 

@@ -14,7 +14,7 @@ use hutong_protocol::model::text::printable;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A way to read from a registry.
-pub trait Source {
+pub trait RegistrySource {
     /// Returns the status and the body of the answer to a GET request. `path` begins with a slash,
     /// and includes the query.
     ///
@@ -25,7 +25,7 @@ pub trait Source {
 
 /// Why a registry hasn't given what was asked for, or why that is of no use.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum Failure {
+pub enum RegistryFailure {
     /// There is no answer.
     #[error("{0}")]
     Unreachable(String),
@@ -37,51 +37,57 @@ pub enum Failure {
     Unusable(String),
 }
 
-impl Failure {
+impl RegistryFailure {
     /// Whether the registry says that it has no such subject, version, schema or setting.
     pub fn is_not_found(&self) -> bool {
-        matches!(self, Failure::Refused { status: 404, .. })
+        matches!(self, RegistryFailure::Refused { status: 404, .. })
     }
 
     /// Whether the registry has refused the login, or the login lacks a right.
     pub fn is_denied(&self) -> bool {
-        matches!(self, Failure::Refused { status: 401 | 403, .. })
+        matches!(self, RegistryFailure::Refused { status: 401 | 403, .. })
     }
 
     /// Whether the same request may succeed later.
     pub fn may_pass(&self) -> bool {
-        matches!(self, Failure::Unreachable(_) | Failure::Refused { status: 408 | 429 | 500.., .. })
+        matches!(
+            self,
+            RegistryFailure::Unreachable(_)
+                | RegistryFailure::Refused { status: 408 | 429 | 500.., .. }
+        )
     }
 }
 
 /// The body of a refusal. Proxies send other things.
 #[derive(Default, Deserialize)]
-struct Refusal {
+struct RefusalBody {
     error_code: Option<i64>,
     message: Option<String>,
 }
 
-/// Reads the JSON of what a [`Source`] has returned.
+/// Reads the JSON of what a [`RegistrySource`] has returned.
 ///
 /// # Errors
 /// There is no answer, it is a refusal, or it isn't a `T`.
 pub fn read_answer<T: DeserializeOwned>(
     answer: Result<(u16, Vec<u8>), String>,
-) -> Result<T, Failure> {
-    let (status, body) = answer.map_err(Failure::Unreachable)?;
+) -> Result<T, RegistryFailure> {
+    let (status, body) = answer.map_err(RegistryFailure::Unreachable)?;
     let shortened = |text: &str| printable(&format!("{text:.REGISTRY_MESSAGE_CHARS_MAX$}"));
     if !(200..300).contains(&status) {
-        let refusal: Refusal = serde_json::from_slice(&body).unwrap_or_default();
+        let refusal: RefusalBody = serde_json::from_slice(&body).unwrap_or_default();
         let reason = StatusCode::from_u16(status).ok().and_then(|code| code.canonical_reason());
         let message = refusal.message.as_deref().or(reason).unwrap_or("refused");
         let message = shortened(message.replace(char::is_whitespace, " ").trim_end_matches('.'));
         let code = refusal.error_code.unwrap_or(status.into());
-        return Err(Failure::Refused { status, code, message });
+        return Err(RegistryFailure::Refused { status, code, message });
     }
     let body: &[u8] = if body.is_empty() { b"null" } else { &body };
     serde_json::from_slice(body).map_err(|error| {
         let why = shortened(&error.to_string());
-        Failure::Unusable(format!("the answer isn't a schema registry's ({why}): check its URL"))
+        RegistryFailure::Unusable(format!(
+            "the answer isn't a schema registry's ({why}): check its URL"
+        ))
     })
 }
 

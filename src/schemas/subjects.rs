@@ -4,10 +4,10 @@ use anyhow::Result;
 
 use hutong_client::cluster::Cluster;
 use hutong_client::settings::value_of;
-use hutong_client::topic::settings::{Settings, settings_without_defaults};
+use hutong_client::topic::settings::{SettingsByTopic, settings_without_defaults};
 use hutong_protocol::model::schemas::{KEY_SUBJECT, VALUE_SUBJECT};
 use hutong_schema::registry::subject;
-use hutong_schema::wire::Part;
+use hutong_schema::wire::RecordPart;
 
 /// The subjects that a topic's settings name, or else `TOPIC-key` and `TOPIC-value`.
 pub struct Subjects {
@@ -27,7 +27,7 @@ impl Subjects {
     }
 
     /// Like [`Subjects::of`], with settings that were read before.
-    pub fn in_settings(topic: &str, settings: &Settings) -> Subjects {
+    pub fn in_settings(topic: &str, settings: &SettingsByTopic) -> Subjects {
         let Subjects { key, value } = Subjects::usual(topic);
         let Some(Some(all)) = settings.get(topic) else { return Subjects { key, value } };
         let set = |name| value_of(all, name).filter(|set| !set.is_empty()).map(str::to_owned);
@@ -36,15 +36,15 @@ impl Subjects {
     }
 
     /// The subject of keys, or that of values.
-    pub fn name(&self, part: Part) -> &str {
+    pub fn name(&self, part: RecordPart) -> &str {
         match part {
-            Part::Key => &self.key,
-            Part::Value => &self.value,
+            RecordPart::Key => &self.key,
+            RecordPart::Value => &self.value,
         }
     }
 
     /// The context whose ids this part of the records names.
-    pub fn context(&self, part: Part) -> &str {
+    pub fn context(&self, part: RecordPart) -> &str {
         subject::split(self.name(part)).0
     }
 }

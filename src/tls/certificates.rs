@@ -18,8 +18,8 @@ use super::client::{ClientSettings, ClientTls};
 use super::facts::Facts;
 use super::mistakes::date;
 use super::pem::{Identity, Pem};
-use super::settings::{ClientAuth, ListenerTls, PeerFiles, Settings};
-use super::verifiers::{Clients, Demand, Servers};
+use super::settings::{ClientAuth, ListenerTls, PeerFiles, TlsSettings};
+use super::verifiers::{CertificateDemand, ClientVerifier, Servers};
 use hutong_protocol::security::mapping::MappingRules;
 
 /// The contents of all files that the settings name.
@@ -65,7 +65,7 @@ pub(crate) struct Certificates {
 }
 
 /// The certificate, key and CA of each listener with TLS, and of the node.
-fn paths(settings: &Settings) -> impl Iterator<Item = (&PathBuf, &PathBuf, Option<&PathBuf>)> {
+fn paths(settings: &TlsSettings) -> impl Iterator<Item = (&PathBuf, &PathBuf, Option<&PathBuf>)> {
     let listeners = settings.listeners.iter().filter_map(|listener| listener.tls.as_ref());
     let of_node =
         settings.peer_files.iter().map(|files| (&files.certificate, &files.key, Some(&files.ca)));
@@ -73,7 +73,7 @@ fn paths(settings: &Settings) -> impl Iterator<Item = (&PathBuf, &PathBuf, Optio
 }
 
 /// Reads all files that the settings name.
-pub fn read(settings: &Settings) -> Result<Files> {
+pub fn read(settings: &TlsSettings) -> Result<Files> {
     let all = paths(settings).flat_map(|(chain, key, ca)| [chain, key].into_iter().chain(ca));
     all.map(|path| Ok((path.clone(), Pem::read(path)?))).collect()
 }
@@ -81,7 +81,7 @@ pub fn read(settings: &Settings) -> Result<Files> {
 impl Certificates {
     /// Checks the files. A certificate that has expired is no error, because a node that starts
     /// with it still serves its other listeners.
-    pub fn new(settings: &Settings, files: Files) -> Result<Certificates> {
+    pub fn new(settings: &TlsSettings, files: Files) -> Result<Certificates> {
         let (mut listeners, mut of_clients) = (Vec::new(), Vec::new());
         for listener in &settings.listeners {
             let Some(tls) = &listener.tls else {
@@ -92,7 +92,8 @@ impl Certificates {
             if let (Some(ca), Some(peer)) = (ca, &settings.peer_files) {
                 check_apart(ca, &files[&peer.ca])?;
             }
-            let chains = ca.map(|ca| Clients::new(ca.trusted()?, tls.client_auth)).transpose()?;
+            let chains =
+                ca.map(|ca| ClientVerifier::new(ca.trusted()?, tls.client_auth)).transpose()?;
             of_clients.extend(chains.clone());
             listeners.push(Some(for_clients(tls, listener.protocol.has_sasl(), chains, &files)?));
         }
@@ -105,7 +106,7 @@ impl Certificates {
     }
 
     /// Checks that each certificate that replaces one in `before` is valid now.
-    pub(crate) fn check_times(&self, settings: &Settings, before: &Files) -> Result<()> {
+    pub(crate) fn check_times(&self, settings: &TlsSettings, before: &Files) -> Result<()> {
         for (path, key, _) in paths(settings) {
             let chain = &self.files[path];
             let Facts { not_before, not_after, .. } = chain.with_key(&self.files[key])?.own;
@@ -143,7 +144,7 @@ fn server_config(identity: Arc<CertifiedKey>, verifier: Verifier) -> Result<Serv
 fn for_clients(
     tls: &ListenerTls,
     has_sasl: bool,
-    chains: Option<Clients>,
+    chains: Option<ClientVerifier>,
     files: &Files,
 ) -> Result<ForClients> {
     let identity = files[&tls.certificate].with_key(&files[&tls.key])?.signs;
@@ -151,20 +152,20 @@ fn for_clients(
     // With SASL, the certificate only lets the client in. The login says who it is.
     let mapping = (asks_for_certificates && !has_sasl).then(|| Arc::new(tls.mapping.clone()));
     let verifier: Verifier = match chains {
-        Some(chains) => Arc::new(chains.demanding(mapping.clone().map(Demand::Name))),
+        Some(chains) => Arc::new(chains.demanding(mapping.clone().map(CertificateDemand::Name))),
         None => WebPkiClientVerifier::no_client_auth(),
     };
     let config = Arc::new(server_config(identity, verifier)?);
     Ok(ForClients { config, mapping, asks_for_certificates })
 }
 
-fn for_nodes(peer: &PeerFiles, of_clients: Vec<Clients>, files: &Files) -> Result<ForNodes> {
+fn for_nodes(peer: &PeerFiles, of_clients: Vec<ClientVerifier>, files: &Files) -> Result<ForNodes> {
     let chain = &files[&peer.certificate];
     let key = &files[&peer.key];
     let ca = &files[&peer.ca];
     let Identity { own, signs } = chain.with_key(key)?;
-    let verifier = Clients::new(ca.trusted()?, ClientAuth::Required)?;
-    let verifier = verifier.demanding(Some(Demand::NoClient(of_clients)));
+    let verifier = ClientVerifier::new(ca.trusted()?, ClientAuth::Required)?;
+    let verifier = verifier.demanding(Some(CertificateDemand::NoClient(of_clients)));
     // Other nodes will check this certificate both as a server's and as a client's, so it is
     // checked in both roles here. Its validity period and host names aren't checked.
     let seconds = now().max(own.not_before).min(own.not_after).unsigned_abs();
@@ -198,7 +199,7 @@ fn check_apart(of_clients: &Pem, of_nodes: &Pem) -> Result<()> {
     Ok(())
 }
 
-fn expiries(settings: &Settings, files: &Files) -> Result<Vec<Expiry>> {
+fn expiries(settings: &TlsSettings, files: &Files) -> Result<Vec<Expiry>> {
     let ends = |path| {
         anyhow::Ok(files[path].facts()?.into_iter().map(|certificate| certificate.not_after))
     };

@@ -12,18 +12,18 @@ use super::client::{ClientStream, ClientTls};
 use super::mistakes::is_hang_up;
 use super::reload;
 use super::server::{HANDSHAKE_BYTE, Handshake};
-use super::settings::Settings;
+use super::settings::TlsSettings;
 use crate::dialer::Dialer;
 use hutong_protocol::model::ids::ListenerId;
 use hutong_protocol::security::names::{PeerSecurity, Protocol};
 
 /// A handle on a node's certificates. The default is a node without TLS.
 #[derive(Clone, Debug, Default)]
-pub struct NodeTls(Arc<Shared>);
+pub struct NodeTls(Arc<NodeTlsState>);
 
 #[derive(Debug, Default)]
-struct Shared {
-    settings: Settings,
+struct NodeTlsState {
+    settings: TlsSettings,
     current: Mutex<Arc<Certificates>>,
     /// Shards take the lock only when this number has changed.
     reloads: AtomicU64,
@@ -37,10 +37,10 @@ impl NodeTls {
     ///
     /// # Errors
     /// A sentence that names the file with the mistake.
-    pub fn load(settings: Settings) -> Result<NodeTls> {
+    pub fn load(settings: TlsSettings) -> Result<NodeTls> {
         let current = Certificates::new(&settings, certificates::read(&settings)?)?;
         let current = Mutex::new(Arc::new(current));
-        Ok(NodeTls(Arc::new(Shared { settings, current, ..Shared::default() })))
+        Ok(NodeTls(Arc::new(NodeTlsState { settings, current, ..NodeTlsState::default() })))
     }
 
     /// Starts the thread that checks the certificate files for changes, if there are any files.

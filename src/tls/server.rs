@@ -90,7 +90,7 @@ pub struct NameReader {
 
 /// The kind of connection that a client's first TLS message asks for.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum HelloKind {
     /// The client asks for this host name (SNI), here in lower case.
     Name(String),
     Nothing,
@@ -100,22 +100,22 @@ pub enum Asked {
 
 impl NameReader {
     /// Takes received bytes. Returns `None` as long as it needs more.
-    pub fn step(&mut self, mut wire: &[u8]) -> Option<Asked> {
+    pub fn step(&mut self, mut wire: &[u8]) -> Option<HelloKind> {
         self.bytes.extend_from_slice(wire);
         if self.bytes.first() != Some(&HANDSHAKE_BYTE) {
-            return Some(Asked::Nonsense);
+            return Some(HelloKind::Nonsense);
         }
         while !wire.is_empty() {
             match self.acceptor.read_tls(&mut wire).map(|_| self.acceptor.accept()) {
                 Ok(Ok(None)) => {}
                 Ok(Ok(Some(first))) => {
                     let name = first.client_hello().server_name().map(str::to_ascii_lowercase);
-                    return Some(name.map_or(Asked::Nothing, Asked::Name));
+                    return Some(name.map_or(HelloKind::Nothing, HelloKind::Name));
                 }
-                _ => return Some(Asked::Nonsense),
+                _ => return Some(HelloKind::Nonsense),
             }
         }
-        (self.bytes.len() > TLS_FIRST_MESSAGE_BYTES_MAX).then_some(Asked::Nonsense)
+        (self.bytes.len() > TLS_FIRST_MESSAGE_BYTES_MAX).then_some(HelloKind::Nonsense)
     }
 }
 

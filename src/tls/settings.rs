@@ -7,9 +7,9 @@ use hutong_protocol::security::names::{PeerSecurity, Protocol};
 
 /// The TLS of a node. The default is a node without any.
 #[derive(Clone, Debug, Default)]
-pub struct Settings {
+pub struct TlsSettings {
     /// The node's listeners, in the order of their ids.
-    pub listeners: Vec<Listener>,
+    pub listeners: Vec<TlsListener>,
     pub peers: PeerSecurity,
     /// `None` if `peers` is off.
     pub peer_files: Option<PeerFiles>,
@@ -17,7 +17,7 @@ pub struct Settings {
 
 /// One listener of a node.
 #[derive(Clone, Debug)]
-pub struct Listener {
+pub struct TlsListener {
     pub name: String,
     pub protocol: Protocol,
     /// `None` if the protocol has no TLS.

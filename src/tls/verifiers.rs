@@ -114,38 +114,38 @@ impl ServerCertVerifier for Servers {
 /// Checks a client's certificate, and may ask more of it than a valid chain. That happens within
 /// the handshake, so a refused client gets an alert.
 #[derive(Clone, Debug)]
-pub struct Clients {
+pub struct ClientVerifier {
     chains: Arc<dyn ClientCertVerifier>,
     listed: Vec<Facts>,
-    demand: Option<Demand>,
+    demand: Option<CertificateDemand>,
 }
 
-impl Clients {
+impl ClientVerifier {
     /// Takes every valid certificate.
-    pub fn new(trusted: Trusted, auth: ClientAuth) -> anyhow::Result<Clients> {
+    pub fn new(trusted: Trusted, auth: ClientAuth) -> anyhow::Result<ClientVerifier> {
         let builder = WebPkiClientVerifier::builder_with_provider(trusted.roots.into(), provider());
         let chains = match auth {
             ClientAuth::Required => builder.build()?,
             ClientAuth::Requested | ClientAuth::None => builder.allow_unauthenticated().build()?,
         };
-        Ok(Clients { chains, listed: trusted.listed, demand: None })
+        Ok(ClientVerifier { chains, listed: trusted.listed, demand: None })
     }
 
     /// Returns this verifier with `demand` as an extra condition that a client's certificate must
     /// meet.
-    pub(crate) fn demanding(self, demand: Option<Demand>) -> Clients {
-        Clients { demand, ..self }
+    pub(crate) fn demanding(self, demand: Option<CertificateDemand>) -> ClientVerifier {
+        ClientVerifier { demand, ..self }
     }
 }
 
-/// The conditions that [`Clients`] can put on a client's certificate.
+/// The conditions that [`ClientVerifier`] can put on a client's certificate.
 #[derive(Clone, Debug)]
-pub enum Demand {
+pub enum CertificateDemand {
     /// These mapping rules must turn the certificate's subject into a user name.
     Name(Arc<MappingRules>),
     /// No listener may take the certificate as that of a client. The clients' CA may stand anywhere
     /// below the nodes' CA, which their files alone don't show.
-    NoClient(Vec<Clients>),
+    NoClient(Vec<ClientVerifier>),
 }
 
 /// The name of the user that a certificate stands for.
@@ -153,7 +153,7 @@ pub(crate) fn user_of(certificate: &[u8], rules: &MappingRules) -> Result<String
     rules.user_of(&subject_of(certificate)?)
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn verify_client_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -165,8 +165,8 @@ impl ClientCertVerifier for Clients {
         }
         let refusal = match &self.demand {
             None => None,
-            Some(Demand::Name(rules)) => user_of(certificate, rules).err(),
-            Some(Demand::NoClient(listeners)) => listeners
+            Some(CertificateDemand::Name(rules)) => user_of(certificate, rules).err(),
+            Some(CertificateDemand::NoClient(listeners)) => listeners
                 .iter()
                 .any(|verifier| verifier.verify_client_cert(certificate, chain, now).is_ok())
                 .then(|| "it is valid for a client, too; give the nodes a CA of their own".into()),

@@ -7,7 +7,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 
 use crate::bystander::Arena;
 use crate::raw::{Answer, PRODUCE, create_topic, frame_of, one_record, produce, topic_name};
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_protocol::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_DEFAULT};
 
 /// The records here are from 1970.
@@ -36,7 +36,7 @@ fn altered_with_crc(at: usize, bytes: &[u8]) -> Vec<u8> {
 
 fn three_records() -> Vec<u8> {
     let record: (Option<&[u8]>, &[u8]) = (None, b"value");
-    build_batch(&[record, record, record], 1, Producer::NONE)
+    build_batch(&[record, record, record], 1, BatchProducer::NONE)
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn a_bomb_is_refused_and_keeps_nobody_waiting() {
     let mut client = arena.broker.with_topic("bombs", 1, &[]);
     // One value of zeros, a little larger than the broker decompresses for a request.
     let zeros = vec![0; PRODUCE_DECOMPRESSED_BYTES_MAX as usize];
-    let plain = build_batch(&[(None, &zeros[..])], 1, Producer::NONE);
+    let plain = build_batch(&[(None, &zeros[..])], 1, BatchProducer::NONE);
     for (codec, compress) in [(1, gzip as Compress), (3, lz4), (4, zstd)] {
         let bomb = compressed(&plain, codec, compress);
         assert!(bomb.len() < RECORD_BATCH_BYTES_DEFAULT, "codec {codec}: {}", bomb.len());

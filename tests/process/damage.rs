@@ -7,7 +7,7 @@ use crate::broker::Broker;
 use crate::disk::FilePosition;
 use crate::program::hutong;
 use crate::raw::{KAFKA_STORAGE_ERROR, RawClient, now_ms};
-use hutong_protocol::kafka::record_batch::{Producer, batches, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, batches, build_batch};
 
 const RECORDS: i64 = 40;
 /// How long the broker's message about the damage may take on a busy machine.
@@ -22,7 +22,7 @@ fn fill(client: &mut RawClient, topics: &[&str]) {
     for number in 0..RECORDS {
         for topic in topics {
             let value = value(topic, number);
-            let batch = build_batch(&[(None, value.as_bytes())], now_ms(), Producer::NONE);
+            let batch = build_batch(&[(None, value.as_bytes())], now_ms(), BatchProducer::NONE);
             assert_eq!(client.produce(topic, 0, batch), (0, number), "{topic}");
         }
     }
@@ -69,7 +69,7 @@ fn check(mut broker: Broker, position: u64, from: i64) {
     assert_eq!(fetch(&mut client, "hurt", from), (0, (from..RECORDS).collect()));
     assert_eq!(fetch(&mut client, "fine", from), (0, (from..RECORDS).collect()));
     for topic in ["hurt", "fine"] {
-        let batch = build_batch(&[(None, b"more")], now_ms(), Producer::NONE);
+        let batch = build_batch(&[(None, b"more")], now_ms(), BatchProducer::NONE);
         assert_eq!(client.produce(topic, 0, batch), (0, RECORDS), "{topic}");
     }
     let line = format!("group 0: damaged entry in segment 0 at position {position}:");

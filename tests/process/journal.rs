@@ -14,7 +14,7 @@ use crate::program::HUTONG;
 use crate::raw::now_ms;
 use hutong_node::config::{Config, RawConfig};
 use hutong_node::data_dir::DataDir;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_testkit::requests::delete_before;
 
 const SEGMENT_BYTES: u64 = 32 << 20;
@@ -65,7 +65,7 @@ impl TestDir {
 /// Produces a batch of two records to partition 0 with `acks=-1`. Returns its offset.
 fn produce(broker: &Broker, topic: &str) -> i64 {
     let records = [(Some(&b"key"[..]), &b"value"[..]), (None, b"another value")];
-    let batch = build_batch(&records, now_ms(), Producer::NONE);
+    let batch = build_batch(&records, now_ms(), BatchProducer::NONE);
     let (error, offset) = broker.client().produce(topic, 0, batch);
     assert_eq!(error, 0);
     offset

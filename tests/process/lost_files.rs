@@ -12,7 +12,7 @@ use crate::raw::now_ms;
 use crate::records::{create_topic, read_partition};
 use crate::released::unpack;
 use crate::waiting::{LONG_PATIENCE, wait_until};
-use hutong_protocol::kafka::record_batch::{Producer, batches, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, batches, build_batch};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -46,7 +46,7 @@ fn on(dir: &Path, args: &[&str]) -> Ran {
 fn produce(broker: &Broker) -> [i64; 2] {
     let mut client = broker.client();
     [0, 1].map(|partition| {
-        let batch = build_batch(&[(None, b"value")], now_ms(), Producer::NONE);
+        let batch = build_batch(&[(None, b"value")], now_ms(), BatchProducer::NONE);
         let (error, offset) = client.produce("t", partition, batch);
         assert_eq!(error, 0);
         offset

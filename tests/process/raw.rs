@@ -23,7 +23,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, Str
 
 use crate::waiting::wait_until;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 
 /// The version of Produce that this client uses.
 pub const PRODUCE: i16 = 9;
@@ -316,13 +316,13 @@ pub fn batch_of(value: &[u8]) -> Vec<u8> {
 /// A batch of one record from an idempotent producer. If no response came, it can be sent again and
 /// is still stored only once.
 pub fn numbered(value: &[u8], number: i64) -> Vec<u8> {
-    let producer = Producer { id: 4711, epoch: 0, base_sequence: number as i32 };
+    let producer = BatchProducer { id: 4711, epoch: 0, base_sequence: number as i32 };
     build_batch(&[(None, value)], now_ms(), producer)
 }
 
 /// A batch of one record with another time.
 pub fn batch_at(value: &[u8], timestamp_ms: i64) -> Vec<u8> {
-    build_batch(&[(None, value)], timestamp_ms, Producer::NONE)
+    build_batch(&[(None, value)], timestamp_ms, BatchProducer::NONE)
 }
 
 pub fn now_ms() -> i64 {

@@ -6,7 +6,7 @@ use crate::raw::now_ms;
 use crate::scrape::Scrape;
 use crate::waiting::{PATIENCE, wait_until};
 use hutong_protocol::kafka::queue_headers::DELIVER_AT;
-use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, NewRecord, build_full_batch};
 
 const REMINDERS: i64 = 10_000_000;
 const PER_BATCH: i64 = 1_000;
@@ -18,7 +18,8 @@ fn batch(delays: impl Iterator<Item = i64>) -> Vec<u8> {
     let headers =
         Vec::from_iter(delays.map(|ms| [(DELIVER_AT.into(), Some((now + ms).to_string().into()))]));
     let record = NewRecord { value: Some(b"job"), ..NewRecord::default() };
-    build_full_batch(headers.iter().map(|it| (record, &it[..])), now, Producer::NONE, 0).unwrap()
+    build_full_batch(headers.iter().map(|it| (record, &it[..])), now, BatchProducer::NONE, 0)
+        .unwrap()
 }
 
 /// A broker whose worker has done all that is due. Without `delays`, a filter passes over the same

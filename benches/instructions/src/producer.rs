@@ -58,7 +58,7 @@ impl Producer {
         Producer {
             connection,
             batches,
-            batch: batch(batches, record_batch::Producer { id, epoch, base_sequence: 0 }),
+            batch: batch(batches, record_batch::BatchProducer { id, epoch, base_sequence: 0 }),
             topic: TopicProduceData::default().with_topic_id(created.topic_id),
             ends: [0; PARTITIONS],
             next_partition: 0,
@@ -92,7 +92,7 @@ impl Producer {
 }
 
 /// A batch without its checksum.
-fn batch(shape: Batches, producer: record_batch::Producer) -> Vec<u8> {
+fn batch(shape: Batches, producer: record_batch::BatchProducer) -> Vec<u8> {
     let text = json(shape.records * shape.record_bytes);
     let record = |value| (NewRecord { value: Some(value), ..NewRecord::default() }, &[][..]);
     let records = text.chunks(shape.record_bytes).map(record);

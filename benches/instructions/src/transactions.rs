@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use hutong_core::shard::output::ResponseSlice;
 use hutong_protocol::kafka::crc::crc32c;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 
 use crate::cluster::bytes_of;
 use crate::support::frames::{TOPIC, frame, header, put_string};
@@ -26,7 +26,7 @@ pub struct Transactions {
 impl Transactions {
     /// Prepares so many rounds for `load.per_read` producers, which write to all partitions.
     pub fn new(mut rig: Rig, load: Load, rounds: usize) -> Transactions {
-        let mut producers: Vec<(String, Producer)> =
+        let mut producers: Vec<(String, BatchProducer)> =
             (0..load.per_read).map(|number| init(&mut rig, format!("bench-{number}"))).collect();
         let mut reads: Vec<Bytes> = Vec::new();
         for _ in 0..rounds {
@@ -56,7 +56,7 @@ impl Transactions {
 }
 
 /// Asks InitProducerId in version 0.
-fn init(rig: &mut Rig, id: String) -> (String, Producer) {
+fn init(rig: &mut Rig, id: String) -> (String, BatchProducer) {
     let mut body = header(22, 0);
     put_string(&mut body, &id);
     body.extend(60_000i32.to_be_bytes());
@@ -64,11 +64,11 @@ fn init(rig: &mut Rig, id: String) -> (String, Producer) {
     assert_eq!(answer[12..14], [0, 0], "it has no error");
     let producer_id = i64::from_be_bytes(answer[14..22].try_into().expect("eight bytes"));
     let epoch = i16::from_be_bytes([answer[22], answer[23]]);
-    (id, Producer { id: producer_id, epoch, base_sequence: 0 })
+    (id, BatchProducer { id: producer_id, epoch, base_sequence: 0 })
 }
 
 /// Produce in version 12.
-fn produce(id: &str, producer: Producer, partitions: i32) -> Vec<u8> {
+fn produce(id: &str, producer: BatchProducer, partitions: i32) -> Vec<u8> {
     let mut batch = build_batch(&[(None, &[b'x'; 100])], 1_700_000_000_000, producer);
     // The attributes say that it is transactional, and the crc covers them.
     batch[22] |= 0x10;
@@ -90,7 +90,7 @@ fn produce(id: &str, producer: Producer, partitions: i32) -> Vec<u8> {
 }
 
 /// EndTxn in version 5.
-fn commit(id: &str, producer: Producer) -> Vec<u8> {
+fn commit(id: &str, producer: BatchProducer) -> Vec<u8> {
     let mut body = begin(26, 5, id);
     body.extend(producer.id.to_be_bytes());
     body.extend(producer.epoch.to_be_bytes());
@@ -99,7 +99,7 @@ fn commit(id: &str, producer: Producer) -> Vec<u8> {
 }
 
 /// Its response. The header, the throttle time and the error code are all zeros.
-fn committed(next: Producer) -> Vec<u8> {
+fn committed(next: BatchProducer) -> Vec<u8> {
     frame(&[&[0; 11][..], &next.id.to_be_bytes(), &next.epoch.to_be_bytes(), &[NO_TAGS]].concat())
 }
 

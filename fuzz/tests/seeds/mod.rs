@@ -13,7 +13,7 @@ use kafka_protocol::protocol::{Encodable, StrBytes};
 
 use hutong_protocol::kafka::api::APIS;
 use hutong_protocol::kafka::record_batch::{
-    BATCH_HEADER_BYTES, NewRecord, Producer, build_batch, build_timed_batch,
+    BATCH_HEADER_BYTES, BatchProducer, NewRecord, build_batch, build_timed_batch,
 };
 
 /// A request of each API in each of its versions, as the target takes them: the API's place in
@@ -123,7 +123,7 @@ fn name() -> messages::TopicName {
 }
 
 fn produce() -> messages::ProduceRequest {
-    let batch = build_batch(&[(Some(b"key"), b"value"), (None, b"x")], 1000, Producer::NONE);
+    let batch = build_batch(&[(Some(b"key"), b"value"), (None, b"x")], 1000, BatchProducer::NONE);
     let partition = |index| {
         PartitionProduceData::default().with_index(index).with_records(Some(batch.clone().into()))
     };
@@ -176,7 +176,7 @@ pub fn records() -> Vec<Vec<u8>> {
         record(Some(&b"again and again and again and again and again"[..]), 1000),
         record(None, 700),
     ];
-    let batch = build_timed_batch(&records, 1000, Producer::NONE);
+    let batch = build_timed_batch(&records, 1000, BatchProducer::NONE);
     let plain = &batch[BATCH_HEADER_BYTES..];
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
     gzip.write_all(plain).unwrap();
@@ -208,7 +208,9 @@ pub fn groups() -> Vec<Vec<u8>> {
 
     use hutong_core::coordinator::modern::member::{Current, MemberState, Profile, Subscription};
     use hutong_core::coordinator::modern::{ModernRecord, TopicPartition};
-    use hutong_core::coordinator::{ClassicMember, ClassicState, CommittedOffset, Record, Store};
+    use hutong_core::coordinator::{
+        ClassicMember, ClassicState, CommittedOffset, GroupRecord, GroupStore,
+    };
     use hutong_protocol::model::ids::{FirstKey, TopicId};
 
     let group = || "group".to_owned();
@@ -235,7 +237,7 @@ pub fn groups() -> Vec<Vec<u8>> {
     let has = |from: i32| {
         let each =
             (from..from + 3).map(|n| TopicPartition { topic: TopicId([3; 16]), partition: n });
-        each.collect::<hutong_core::coordinator::modern::Partitions>()
+        each.collect::<hutong_core::coordinator::modern::PartitionSet>()
     };
     let current = Current {
         epoch: 2,
@@ -254,22 +256,22 @@ pub fn groups() -> Vec<Vec<u8>> {
     let key = FirstKey(1);
     let state = ClassicState { generation: 3, members: vec![member], ..ClassicState::default() };
     let all = [
-        Record::OffsetsCommitted { group: group(), offsets: vec![(key, offset.clone())] },
-        Record::OffsetsStaged {
+        GroupRecord::OffsetsCommitted { group: group(), offsets: vec![(key, offset.clone())] },
+        GroupRecord::OffsetsStaged {
             group: group(),
             producer_id: 7,
             number: 1,
             offsets: vec![(key, offset)],
         },
-        Record::Classic { group: group(), state },
-        Record::Modern { group: group(), records },
-        Record::Modern { group: group(), records: vec![ModernRecord::MemberGone { id }] },
-        Record::OffsetsExpired { group: group(), offsets: vec![(key, 1)] },
-        Record::OffsetsDeleted { group: group(), partitions: vec![FirstKey(2)] },
-        Record::GroupDeleted { group: "another".to_owned() },
+        GroupRecord::Classic { group: group(), state },
+        GroupRecord::Modern { group: group(), records },
+        GroupRecord::Modern { group: group(), records: vec![ModernRecord::MemberGone { id }] },
+        GroupRecord::OffsetsExpired { group: group(), offsets: vec![(key, 1)] },
+        GroupRecord::OffsetsDeleted { group: group(), partitions: vec![FirstKey(2)] },
+        GroupRecord::GroupDeleted { group: "another".to_owned() },
     ];
     let (mut bytes, mut seeds) = (Vec::new(), Vec::new());
-    let mut store = Store::default();
+    let mut store = GroupStore::default();
     for record in all {
         record.encode(&mut bytes);
         seeds.push(bytes.clone());
@@ -287,7 +289,9 @@ pub fn groups() -> Vec<Vec<u8>> {
 
 /// The records of one transaction, a marker, and a message of each kind.
 pub fn transactions() -> Vec<Vec<u8>> {
-    use hutong_core::transactions::{Envelope, Opened, Part, Producer, Record};
+    use hutong_core::transactions::{
+        Envelope, Opened, Producer, TransactionPart, TransactionRecord,
+    };
     use hutong_protocol::kafka::control_batch::Marker;
     use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
     use hutong_protocol::model::time::Wallclock;
@@ -296,15 +300,23 @@ pub fn transactions() -> Vec<Vec<u8>> {
     let (coordinator, since) = (RaftGroupId(1), Wallclock(1000));
     // Zeros are a valid value of nearly every field, so a kind and zeros make a whole item.
     let with_kind = |before: usize, kind: u8| [vec![0; before], vec![kind], vec![0; 64]].concat();
-    let state = Record::decode_all(&with_kind(0, 1)).next().unwrap().unwrap();
-    let parts = vec![Part::Partition(FirstKey(1)), Part::Offsets(coordinator)];
+    let state = TransactionRecord::decode_all(&with_kind(0, 1)).next().unwrap().unwrap();
+    let parts =
+        vec![TransactionPart::Partition(FirstKey(1)), TransactionPart::Offsets(coordinator)];
     let (mut bytes, mut seeds) = (Vec::new(), Vec::new());
     for record in [
         state,
-        Record::Added { id: id(), parts },
-        Record::Opened(Opened { id: id(), coordinator, producer, number: 1, since, timeout_ms: 9 }),
-        Record::Ended { producer_id: 0, commit: true },
-        Record::Expired { id: id() },
+        TransactionRecord::Added { id: id(), parts },
+        TransactionRecord::Opened(Opened {
+            id: id(),
+            coordinator,
+            producer,
+            number: 1,
+            since,
+            timeout_ms: 9,
+        }),
+        TransactionRecord::Ended { producer_id: 0, commit: true },
+        TransactionRecord::Expired { id: id() },
     ] {
         record.encode(&mut bytes);
         seeds.push(bytes.clone());

@@ -21,7 +21,7 @@ use hutong_protocol::security::acl::Acl;
                   hutong acl list --principal alice\n  \
                   hutong acl list --topic orders --json"
 )]
-pub struct ListArgs {
+pub struct AclListArgs {
     /// Only the ACLs that name this principal
     #[arg(long, value_parser = principal)]
     principal: Option<String>,
@@ -33,7 +33,7 @@ pub struct ListArgs {
 }
 
 /// Lists the ACLs by principal.
-pub fn run(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
+pub fn run(cluster: &mut Cluster, args: &AclListArgs) -> Result<()> {
     let (principal, resources) = (args.principal.as_deref(), args.resources.all());
     let mut acls = match resources.is_empty() {
         true => read(cluster, principal, None)?,

@@ -59,7 +59,7 @@ enum AclCommand {
     Deny(add::RuleArgs),
     Produce(add::ProduceArgs),
     Consume(add::ConsumeArgs),
-    List(list::ListArgs),
+    List(list::AclListArgs),
     Remove(remove::RemoveArgs),
     Explain(explain::ExplainArgs),
     #[command(

@@ -20,9 +20,9 @@ use hutong_tls::secret_file::{read_password, stray_space};
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct File {
-    pub cluster: Settings,
-    pub topics: BTreeMap<String, Topic>,
-    pub groups: BTreeMap<String, Settings>,
+    pub cluster: DeclaredSettings,
+    pub topics: BTreeMap<String, DeclaredTopic>,
+    pub groups: BTreeMap<String, DeclaredSettings>,
     pub users: BTreeMap<String, User>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub acls: Vec<Acls>,
@@ -32,14 +32,14 @@ pub struct File {
 
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
-pub struct Topic {
+pub struct DeclaredTopic {
     pub partitions: Option<NonZeroU32>,
     pub replication_factor: Option<NonZeroU8>,
     /// Whether some partitions of an existing topic have more replicas than that.
     #[serde(skip)]
     pub has_more_replicas: bool,
     #[serde(skip_serializing_if = "is_default")]
-    pub settings: Settings,
+    pub settings: DeclaredSettings,
 }
 
 #[derive(Default, Deserialize, Serialize)]
@@ -53,7 +53,7 @@ pub struct User {
 /// Settings by their full, dotted names. The values are as a broker takes them, without units.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(try_from = "Table", into = "Table")]
-pub struct Settings(pub BTreeMap<String, String>);
+pub struct DeclaredSettings(pub BTreeMap<String, String>);
 
 impl File {
     /// Reads the TOML file, and the password files that it names. An error names the faulty file.
@@ -109,7 +109,7 @@ impl File {
     }
 }
 
-impl Settings {
+impl DeclaredSettings {
     /// Adds the settings of a TOML table, with `prefix` before their names. TOML turns a name with
     /// dots into nested tables, which are flattened again here.
     fn add(&mut self, prefix: &str, table: Table) -> Result<(), String> {
@@ -129,17 +129,17 @@ impl Settings {
     }
 }
 
-impl TryFrom<Table> for Settings {
+impl TryFrom<Table> for DeclaredSettings {
     type Error = String;
 
-    fn try_from(table: Table) -> Result<Settings, String> {
-        let mut settings = Settings::default();
+    fn try_from(table: Table) -> Result<DeclaredSettings, String> {
+        let mut settings = DeclaredSettings::default();
         settings.add("", table).map(|()| settings)
     }
 }
 
-impl From<Settings> for Table {
-    fn from(settings: Settings) -> Table {
+impl From<DeclaredSettings> for Table {
+    fn from(settings: DeclaredSettings) -> Table {
         let all = settings.0.iter();
         all.map(|(name, value)| (name.clone(), with_unit(name, value).into())).collect()
     }

@@ -36,7 +36,7 @@ use hutong_client::command_line::UsageError;
 use hutong_client::settings;
 use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
 use hutong_protocol::model::text::printable;
-use plan::{Purpose, Step};
+use plan::{PlanPurpose, PlanStep};
 
 /// The pause before `apply` checks again whether the cluster shows all changes.
 const READ_BACK_PAUSE: Duration = Duration::from_millis(300);
@@ -63,13 +63,13 @@ pub struct ApplyArgs {
     execute: bool,
     /// Delete all of these kinds that the file doesn't have
     #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
-    delete: Vec<Kind>,
+    delete: Vec<DeletionKind>,
     #[command(flatten)]
     connect: ConnectArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Kind {
+enum DeletionKind {
     Topics,
     EmptyTopics,
     Settings,
@@ -109,7 +109,7 @@ pub fn run(args: &ApplyArgs) -> Result<()> {
 
 fn apply(cluster: &mut Cluster, wanted: &File, args: &ApplyArgs) -> Result<()> {
     const UNCHANGED: &str = "nothing was changed";
-    let plan = plan::plan(cluster, wanted, &args.delete, Purpose::Change).context(UNCHANGED)?;
+    let plan = plan::plan(cluster, wanted, &args.delete, PlanPurpose::Change).context(UNCHANGED)?;
     let steps = &plan.steps;
     for step in steps {
         step.validate(cluster).with_context(|| format!("{UNCHANGED}: can't {}", title(step)))?;
@@ -149,7 +149,7 @@ fn apply(cluster: &mut Cluster, wanted: &File, args: &ApplyArgs) -> Result<()> {
     })
 }
 
-fn title(step: &Step<'_>) -> String {
+fn title(step: &PlanStep<'_>) -> String {
     let others = (step.titles.len() > 1).then(|| format!(" and {} more", step.titles.len() - 1));
     format!("{}{}", step.titles[0], others.unwrap_or_default())
 }
@@ -159,7 +159,7 @@ fn title(step: &Step<'_>) -> String {
 fn read_back(cluster: &mut Cluster, wanted: &File, args: &ApplyArgs) -> Result<()> {
     let began = Instant::now();
     while let Some(left) =
-        plan::plan(cluster, wanted, &args.delete, Purpose::ReadBack)?.steps.first()
+        plan::plan(cluster, wanted, &args.delete, PlanPurpose::ReadBack)?.steps.first()
     {
         ensure!(
             began.elapsed() < args.connect.timeout(),

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
-use super::file::{File, Settings, Topic, with_unit};
+use super::file::{DeclaredSettings, DeclaredTopic, File, with_unit};
 use super::order::settings::{AllSettings, between};
-use super::{Kind, current};
+use super::{DeletionKind, current};
 use crate::cli::access_settings::{ALLOW_EVERYONE, AUTHORIZER, SUPER_USERS};
 use crate::cli::complain;
 use crate::cli::output::plural;
@@ -37,13 +37,13 @@ const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 type Take<'a> = Box<dyn Fn(&mut Cluster, bool) -> Result<()> + 'a>;
 
 /// Changes to a cluster that are made together.
-pub struct Step<'a> {
+pub struct PlanStep<'a> {
     /// One line of output for each change. Each line begins with a verb, such as "create".
     pub titles: Vec<String>,
     take: Take<'a>,
 }
 
-impl Step<'_> {
+impl PlanStep<'_> {
     /// Fails if the cluster says that it would refuse the step. Nothing is changed.
     pub fn validate(&self, cluster: &mut Cluster) -> Result<()> {
         (self.take)(cluster, true)
@@ -65,18 +65,18 @@ struct QuotaChange {
 
 /// Whether a plan is made to change a cluster, or to check the cluster afterwards.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Purpose {
+pub enum PlanPurpose {
     Change,
     /// The plan checks that no change is left after a run. It leaves out values that no cluster
     /// reveals, such as passwords.
     ReadBack,
 }
 
-pub(super) struct Plan<'a> {
+pub(super) struct ApplyPlan<'a> {
     pub file: &'a File,
-    delete: &'a [Kind],
-    pub purpose: Purpose,
-    pub steps: Vec<Step<'a>>,
+    delete: &'a [DeletionKind],
+    pub purpose: PlanPurpose,
+    pub steps: Vec<PlanStep<'a>>,
     /// The settings of the cluster and of its topics, before and after the steps.
     settings: [AllSettings; 2],
 }
@@ -85,13 +85,18 @@ pub(super) struct Plan<'a> {
 pub(super) fn plan<'a>(
     cluster: &mut Cluster,
     file: &'a File,
-    delete: &'a [Kind],
-    purpose: Purpose,
-) -> Result<Plan<'a>> {
+    delete: &'a [DeletionKind],
+    purpose: PlanPurpose,
+) -> Result<ApplyPlan<'a>> {
     cluster.turn_to_up_to_date()?;
-    let mut plan = Plan { file, delete, purpose, steps: Vec::new(), settings: Default::default() };
-    let needs_cluster_settings = !file.cluster.0.is_empty() || plan.deletes(Kind::Settings);
-    let old = if needs_cluster_settings { current::cluster(cluster)? } else { Settings::default() };
+    let mut plan =
+        ApplyPlan { file, delete, purpose, steps: Vec::new(), settings: Default::default() };
+    let needs_cluster_settings = !file.cluster.0.is_empty() || plan.deletes(DeletionKind::Settings);
+    let old = if needs_cluster_settings {
+        current::cluster(cluster)?
+    } else {
+        DeclaredSettings::default()
+    };
     let topics = current::topics(cluster, |name| file.topics.contains_key(name))?;
     for (name, new) in &file.topics {
         if let Some(old) = topics.get(name) {
@@ -109,7 +114,7 @@ pub(super) fn plan<'a>(
     Ok(plan)
 }
 
-impl<'a> Plan<'a> {
+impl<'a> ApplyPlan<'a> {
     /// The records that the new settings would delete at once. The order of the steps makes sure
     /// that no state in between deletes others.
     pub fn losses(&self, cluster: &mut Cluster) -> Result<Vec<Loss>> {
@@ -122,18 +127,18 @@ impl<'a> Plan<'a> {
         losses(cluster, &all)
     }
 
-    pub fn deletes(&self, kind: Kind) -> bool {
+    pub fn deletes(&self, kind: DeletionKind) -> bool {
         self.delete.contains(&kind)
     }
 
     pub fn warn(&self, line: &str) {
-        if self.purpose == Purpose::Change {
+        if self.purpose == PlanPurpose::Change {
             complain(line);
         }
     }
 
     fn add(&mut self, title: String, take: impl Fn(&mut Cluster, bool) -> Result<()> + 'a) {
-        self.steps.push(Step { titles: vec![title], take: Box::new(take) });
+        self.steps.push(PlanStep { titles: vec![title], take: Box::new(take) });
     }
 
     /// Adds a step whose request a cluster can't validate beforehand.
@@ -144,7 +149,7 @@ impl<'a> Plan<'a> {
     ) {
         let take =
             move |cluster: &mut _, only_check| if only_check { Ok(()) } else { take(cluster) };
-        self.steps.push(Step { titles, take: Box::new(take) });
+        self.steps.push(PlanStep { titles, take: Box::new(take) });
     }
 
     /// The settings that the cluster, a topic or a group has after the run. `old` are its present
@@ -153,13 +158,13 @@ impl<'a> Plan<'a> {
         &self,
         cluster: &mut Cluster,
         of: Of<'_>,
-        old: &Settings,
-        named: &Settings,
-    ) -> Result<Settings> {
+        old: &DeclaredSettings,
+        named: &DeclaredSettings,
+    ) -> Result<DeclaredSettings> {
         // The settings that control access are planned together with the ACLs.
         let controls_access = |key: &str| of == Of::Cluster && OF_ACCESS.contains(&key);
         let mut target = old.clone();
-        if self.deletes(Kind::Settings) {
+        if self.deletes(DeletionKind::Settings) {
             target.0.retain(|key, _| {
                 named.0.contains_key(key)
                     || current::is_state(key)
@@ -172,7 +177,7 @@ impl<'a> Plan<'a> {
             let is_unchanged = old.0.get(key).is_some_and(|value| is_same(value, new));
             !controls_access(key) && !is_unchanged
         });
-        if self.purpose == Purpose::ReadBack {
+        if self.purpose == PlanPurpose::ReadBack {
             // A cluster may accept a setting that has no effect, and not store it. Such a setting
             // of the file therefore doesn't count as a change that is still missing.
             let is_unstored =
@@ -189,8 +194,8 @@ impl<'a> Plan<'a> {
     fn cluster_and_topic_settings(
         &mut self,
         cluster: &mut Cluster,
-        old: &Settings,
-        topics: &BTreeMap<String, Topic>,
+        old: &DeclaredSettings,
+        topics: &BTreeMap<String, DeclaredTopic>,
     ) -> Result<()> {
         let topics = topics.iter().map(|(name, topic)| (name.clone(), topic.settings.clone()));
         let before = AllSettings { cluster: old.clone(), topics: topics.collect() };
@@ -201,8 +206,8 @@ impl<'a> Plan<'a> {
         }
         // Only a user who changes the cluster's settings needs the right to read them.
         let started = match before.cluster == after.cluster {
-            true => Settings::default(),
-            false => Settings(settings::started_with(cluster)?),
+            true => DeclaredSettings::default(),
+            false => DeclaredSettings(settings::started_with(cluster)?),
         };
         for step in between(&before, &after, &started) {
             match step.topic {
@@ -216,7 +221,13 @@ impl<'a> Plan<'a> {
 
     /// Adds a step that replaces the old settings of a resource by exactly the new ones, unless
     /// they are equal.
-    pub fn settings(&mut self, of: fn(&str) -> Of<'_>, name: &str, old: &Settings, new: &Settings) {
+    pub fn settings(
+        &mut self,
+        of: fn(&str) -> Of<'_>,
+        name: &str,
+        old: &DeclaredSettings,
+        new: &DeclaredSettings,
+    ) {
         let set = new.0.iter().filter(|(key, new)| old.0.get(*key) != Some(new));
         let set = Vec::from_iter(
             set.map(|(key, value)| Setting { key: key.into(), value: value.into() }),
@@ -253,8 +264,8 @@ impl<'a> Plan<'a> {
         &mut self,
         cluster: &mut Cluster,
         name: &'a str,
-        old: &Topic,
-        new: &Topic,
+        old: &DeclaredTopic,
+        new: &DeclaredTopic,
     ) -> Result<()> {
         // A topic may have a higher replication factor than the file says, since it gets more
         // replicas by itself when the cluster grows.
@@ -292,8 +303,8 @@ impl<'a> Plan<'a> {
     }
 
     fn delete_topics(&mut self, cluster: &mut Cluster) -> Result<()> {
-        let spares_records = !self.deletes(Kind::Topics);
-        if spares_records && !self.deletes(Kind::EmptyTopics) {
+        let spares_records = !self.deletes(DeletionKind::Topics);
+        if spares_records && !self.deletes(DeletionKind::EmptyTopics) {
             return Ok(());
         }
         ensure!(!self.file.topics.is_empty(), "the file has no topic, so all would be deleted");
@@ -328,7 +339,7 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    fn create(&mut self, name: &'a str, new: &'a Topic) {
+    fn create(&mut self, name: &'a str, new: &'a DeclaredTopic) {
         let mut words = vec![format!("create topic {name}")];
         words.extend(new.partitions.map(|count| plural(count.get() as usize, "partition")));
         words.extend(new.replication_factor.map(|count| plural(count.get().into(), "replica")));
@@ -355,9 +366,9 @@ impl<'a> Plan<'a> {
 
     fn groups(&mut self, cluster: &mut Cluster) -> Result<()> {
         let new = &self.file.groups;
-        let none = &Settings::default();
+        let none = &DeclaredSettings::default();
         let mut ids = BTreeSet::from_iter(new.keys().cloned());
-        if self.deletes(Kind::Settings) {
+        if self.deletes(DeletionKind::Settings) {
             ids.extend(settings::groups(cluster)?);
         }
         let old = current::groups(cluster, ids.iter())?;
@@ -370,7 +381,7 @@ impl<'a> Plan<'a> {
     }
 
     fn quotas(&mut self, cluster: &mut Cluster) -> Result<()> {
-        if self.file.quotas.is_empty() && !self.deletes(Kind::Quotas) {
+        if self.file.quotas.is_empty() && !self.deletes(DeletionKind::Quotas) {
             return Ok(());
         }
         // Each quota that the file names is removed from this copy of the cluster's quotas, so only
@@ -386,7 +397,7 @@ impl<'a> Plan<'a> {
                 }
             }
         }
-        if self.deletes(Kind::Quotas) {
+        if self.deletes(DeletionKind::Quotas) {
             for (entity, rates) in old {
                 for key in rates.into_keys() {
                     changes.push(QuotaChange { entity: entity.clone(), key, rate: None });
@@ -408,7 +419,11 @@ impl<'a> Plan<'a> {
 }
 
 /// The changes that lead from the `old` settings of a resource to its `new` ones.
-fn differences<'a>(of: Of<'a>, old: &'a Settings, new: &'a Settings) -> Changes<'a> {
+fn differences<'a>(
+    of: Of<'a>,
+    old: &'a DeclaredSettings,
+    new: &'a DeclaredSettings,
+) -> Changes<'a> {
     let set = new.0.iter().filter(|(key, new)| old.0.get(*key) != Some(new));
     let set = set.map(|(key, value)| (key.as_str(), Some(value.as_str())));
     let unset = old.0.keys().filter(|key| !new.0.contains_key(*key));

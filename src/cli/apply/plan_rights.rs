@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
-use super::Kind;
-use super::file::Settings;
-use super::order::rights::{Change, Rights, between};
-use super::plan::{Plan, Purpose, is_same};
+use super::DeletionKind;
+use super::file::DeclaredSettings;
+use super::order::rights::{Rights, RightsChange, between};
+use super::plan::{ApplyPlan, PlanPurpose, is_same};
 use crate::cli::access_settings::{ALLOW_EVERYONE, AUTHORIZER, AccessSettings, SUPER_USERS};
 use crate::cli::user::credentials;
 use hutong_client::access::{self, AclsOff, Mechanisms, remove_acls};
@@ -29,9 +29,9 @@ fn unless_off(read: Result<BTreeSet<Acl>>) -> Result<Option<BTreeSet<Acl>>> {
     }
 }
 
-impl<'a> Plan<'a> {
+impl<'a> ApplyPlan<'a> {
     /// Adds the steps for users and ACLs. `old` are the cluster's present settings.
-    pub fn rights(&mut self, cluster: &mut Cluster, old: &Settings) -> Result<()> {
+    pub fn rights(&mut self, cluster: &mut Cluster, old: &DeclaredSettings) -> Result<()> {
         let file = self.file;
         let is_true_before =
             |name: &str| old.0.get(name).is_some_and(|value| is_same(value, "true"));
@@ -63,8 +63,8 @@ impl<'a> Plan<'a> {
         }
         self.super_users(old.0.get(SUPER_USERS).map_or("", String::as_str))?;
         let mut changes = between(&before, &after);
-        let deletes_own_user = |change: &Change| match change {
-            Change::DeleteUser(name) => Some(name) == own.as_ref(),
+        let deletes_own_user = |change: &RightsChange| match change {
+            RightsChange::DeleteUser(name) => Some(name) == own.as_ref(),
             _ => false,
         };
         // The sort is stable, so it only moves the deletion of the user who runs the command to the
@@ -73,12 +73,14 @@ impl<'a> Plan<'a> {
         let count = before.acls.union(&after.acls).count();
         for change in changes {
             match change {
-                Change::DeleteUser(name) => self.user("delete", &name, users[&name].clone(), None),
-                Change::SwitchAcls => self.switch(AUTHORIZER, before.is_on),
-                Change::Add(acls) => self.add_acls(&acls),
-                Change::SwitchOpenness => self.switch(ALLOW_EVERYONE, before.is_open),
-                Change::Remove(acls) => self.remove_acls(&acls, count),
-                Change::CreateUser(name) => {
+                RightsChange::DeleteUser(name) => {
+                    self.user("delete", &name, users[&name].clone(), None)
+                }
+                RightsChange::SwitchAcls => self.switch(AUTHORIZER, before.is_on),
+                RightsChange::Add(acls) => self.add_acls(&acls),
+                RightsChange::SwitchOpenness => self.switch(ALLOW_EVERYONE, before.is_open),
+                RightsChange::Remove(acls) => self.remove_acls(&acls, count),
+                RightsChange::CreateUser(name) => {
                     let password = file.users[&name].password.as_ref();
                     ensure!(password.is_some(), "user {name} is new, and needs a password-file");
                     self.user("create", &name, Mechanisms::new(), password);
@@ -93,7 +95,7 @@ impl<'a> Plan<'a> {
 
     fn switch(&mut self, name: &str, was: bool) {
         let [old, new] = [was.to_string(), self.file.cluster.0[name].clone()]
-            .map(|value| Settings([(name.into(), value)].into()));
+            .map(|value| DeclaredSettings([(name.into(), value)].into()));
         self.settings(|_| Of::Cluster, "", &old, &new);
     }
 
@@ -104,7 +106,7 @@ impl<'a> Plan<'a> {
         after: &mut Rights,
     ) -> Result<()> {
         after.acls.extend(self.file.acls.iter().flat_map(|table| table.0.clone()));
-        if after.acls.is_empty() && !self.deletes(Kind::Acls) {
+        if after.acls.is_empty() && !self.deletes(DeletionKind::Acls) {
             return Ok(());
         }
         let mut old = unless_off(access::acls(cluster, None, None))?;
@@ -123,7 +125,7 @@ impl<'a> Plan<'a> {
             self.switch(AUTHORIZER, std::mem::replace(&mut before.is_on, true));
         }
         before.acls = old.unwrap_or_default();
-        if !self.deletes(Kind::Acls) {
+        if !self.deletes(DeletionKind::Acls) {
             after.acls.extend(before.acls.iter().cloned());
         }
         Ok(())
@@ -162,7 +164,7 @@ impl<'a> Plan<'a> {
         let as_settings = |list: &str| {
             let all =
                 BTreeSet::from_iter(list.split(';').map(str::trim).filter(|name| !name.is_empty()));
-            Settings([(SUPER_USERS.into(), Vec::from_iter(all).join(";"))].into())
+            DeclaredSettings([(SUPER_USERS.into(), Vec::from_iter(all).join(";"))].into())
         };
         let both = as_settings(&format!("{old};{new}"));
         if both != as_settings(new) {
@@ -180,13 +182,13 @@ impl<'a> Plan<'a> {
         before: &mut Rights,
         after: &mut Rights,
     ) -> Result<Users> {
-        if self.file.users.is_empty() && !self.deletes(Kind::Users) {
+        if self.file.users.is_empty() && !self.deletes(DeletionKind::Users) {
             return Ok(Users::new());
         }
         let users = access::users(cluster, None)?;
         before.users.extend(users.keys().cloned());
         after.users = before.users.clone();
-        if self.deletes(Kind::Users) {
+        if self.deletes(DeletionKind::Users) {
             let access = AccessSettings::read(cluster)?;
             let promoted = self.file.cluster.0.get(SUPER_USERS).cloned();
             let promoted = AccessSettings([(SUPER_USERS.into(), promoted)].into());
@@ -204,7 +206,7 @@ impl<'a> Plan<'a> {
         let password = self.file.users.get(name).and_then(|user| user.password.as_ref());
         let Some(password) = password else { return Ok(()) };
         let is_set = has.len() == Hash::ALL.len()
-            && (self.purpose == Purpose::ReadBack
+            && (self.purpose == PlanPurpose::ReadBack
                 || cluster.takes_password(name, password)? == Some(true));
         if !is_set {
             self.user("set the password of", name, has.clone(), Some(password));

@@ -24,7 +24,7 @@ pub struct Acls(pub Vec<Acl>);
 /// An `[[acls]]` table as the file has it.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
-struct Rule {
+struct AclRule {
     principal: String,
     #[serde(skip_serializing_if = "is_default")]
     allow: Vec<String>,
@@ -40,10 +40,10 @@ struct Rule {
     from: Option<String>,
 }
 
-impl TryFrom<Rule> for Acls {
+impl TryFrom<AclRule> for Acls {
     type Error = Error;
 
-    fn try_from(rule: Rule) -> Result<Acls> {
+    fn try_from(rule: AclRule) -> Result<Acls> {
         let principal = principal(&rule.principal).ok().context("an ACL needs a principal")?;
         let resources = [
             (ResourceKind::Topic, rule.topic),
@@ -80,16 +80,16 @@ impl TryFrom<Rule> for Acls {
     }
 }
 
-impl From<Acls> for Rule {
+impl From<Acls> for AclRule {
     /// Writes ACLs as one table. They may differ only in their operations and permissions.
-    fn from(Acls(acls): Acls) -> Rule {
+    fn from(Acls(acls): Acls) -> AclRule {
         let Acl { principal, kind, pattern, name, host, .. } = acls[0].clone();
         let name_of = |wanted| (kind == wanted).then(|| name.clone());
         let operations = |permission| {
             let own = acls.iter().filter(|acl| acl.permission == permission);
             own.map(|acl| acl.operation.name().to_lowercase().replace('_', "-")).collect()
         };
-        Rule {
+        AclRule {
             principal,
             allow: operations(Permission::Allow),
             deny: operations(Permission::Deny),
@@ -108,7 +108,7 @@ impl From<Acls> for Rule {
 pub fn of_acls(all: BTreeSet<Acl>) -> Vec<Acls> {
     let (kept, odd): (Vec<Acl>, Vec<Acl>) = all.into_iter().partition(|acl| {
         let own = vec![acl.clone()];
-        Acls::try_from(Rule::from(Acls(own.clone()))).is_ok_and(|read| read.0 == own)
+        Acls::try_from(AclRule::from(Acls(own.clone()))).is_ok_and(|read| read.0 == own)
     });
     for acl in &odd {
         complain(&format!("the ACL '{acl}' is left out: a file can't have it"));

@@ -10,7 +10,7 @@ use rcgen::KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use time::{Duration, OffsetDateTime};
 
-use super::files::Pair;
+use super::files::CertificateFiles;
 use crate::cli::output::print;
 use crate::cli::user;
 use hutong_client::login::random;
@@ -91,7 +91,7 @@ pub struct ClientArgs {
 
 /// Makes a CA. An existing CA is never replaced, because its key couldn't be recovered.
 pub fn ca(args: &CaArgs) -> Result<()> {
-    let files = Pair::new(&args.dir, CA);
+    let files = CertificateFiles::new(&args.dir, CA);
     if let Some(path) = files.existing() {
         bail!("{} exists: make a new CA in another directory", path.display());
     }
@@ -118,7 +118,7 @@ pub fn client(args: &ClientArgs) -> Result<()> {
 
 impl Signing {
     fn sign(&self, name: &str, mut params: CertificateParams) -> Result<()> {
-        let files = Pair::new(&self.dir, name);
+        let files = CertificateFiles::new(&self.dir, name);
         if !self.force
             && let Some(path) = files.existing()
         {
@@ -180,7 +180,7 @@ fn params(name: &str, hosts: &[String], days: u16) -> Result<CertificateParams> 
 
 /// Reads the CA of a directory, and returns it with the time at which it expires.
 fn issuer(dir: &Path) -> Result<(Issuer<'static, KeyPair>, OffsetDateTime)> {
-    let files = Pair::new(dir, CA);
+    let files = CertificateFiles::new(dir, CA);
     let dir = dir.display();
     let file = files.certificate.display();
     let key_file = files.key.display();
@@ -200,7 +200,7 @@ fn issuer(dir: &Path) -> Result<(Issuer<'static, KeyPair>, OffsetDateTime)> {
     bail!("{file} has no CA that {key_file} belongs to: use the two files that were made together")
 }
 
-fn report(files: &Pair, params: &CertificateParams) -> Result<()> {
+fn report(files: &CertificateFiles, params: &CertificateParams) -> Result<()> {
     let (certificate, key) = (files.certificate.display(), files.key.display());
     print(&format!("{certificate} and {key} created, valid until {}\n", params.not_after.date()))
 }

@@ -8,15 +8,18 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 /// `NAME.crt` and `NAME.key` in a directory.
-pub struct Pair {
+pub struct CertificateFiles {
     pub certificate: PathBuf,
     pub key: PathBuf,
 }
 
-impl Pair {
+impl CertificateFiles {
     /// The paths of the certificate and the key with this name in a directory.
-    pub fn new(dir: &Path, name: &str) -> Pair {
-        Pair { certificate: dir.join(format!("{name}.crt")), key: dir.join(format!("{name}.key")) }
+    pub fn new(dir: &Path, name: &str) -> CertificateFiles {
+        CertificateFiles {
+            certificate: dir.join(format!("{name}.crt")),
+            key: dir.join(format!("{name}.key")),
+        }
     }
 
     /// The path of the certificate or of the key, if either file exists.

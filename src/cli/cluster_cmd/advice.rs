@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::change::Cluster;
 use super::config;
-use super::found::{Found, list};
+use super::found::{ClusterState, list};
 use crate::cli::output::plural;
-use hutong_client::queue::holding::{Subscription, subscriptions};
+use hutong_client::queue::holding::{SubscribedQueues, subscriptions};
 use hutong_client::quorum::Led;
 use hutong_client::topic::moves::{list_at_seed, places_at};
 use hutong_core::metadata::layout::Layout;
 use hutong_core::metadata::layout::growth::Supply;
 use hutong_core::metadata::placement::JOURNALS_PER_NODE;
-use hutong_protocol::kafka::move_fields::{Listed, Listing};
+use hutong_protocol::kafka::move_fields::{ListedMove, Listing};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
@@ -49,12 +49,12 @@ impl TopicSpread {
     }
 }
 
-type Topics = BTreeMap<String, TopicSpread>;
+type TopicSpreads = BTreeMap<String, TopicSpread>;
 
 impl Cluster<'_> {
     /// The advice for the cluster's status: one sentence for each thing that an operator should
     /// know.
-    pub(super) fn advice(&self, found: &Found) -> Vec<String> {
+    pub(super) fn advice(&self, found: &ClusterState) -> Vec<String> {
         let brokers: usize = found.nodes.iter().filter_map(|node| node.shards).sum();
         let mut all = Vec::new();
         if brokers > BROKERS_MANY {
@@ -86,7 +86,7 @@ impl Cluster<'_> {
     }
 
     /// Names the queues that keep records beyond their retention, as far as this login may see.
-    fn of_queues(&self, found: &Found) -> Option<String> {
+    fn of_queues(&self, found: &ClusterState) -> Option<String> {
         // Listing the groups of a cluster with a failing node could keep the status waiting.
         let is_well = found.nodes.iter().all(|node| node.problem.is_none());
         if !is_well || found.level < Some(FeatureLevel::SAFE_DEFAULTS) {
@@ -105,7 +105,7 @@ impl Cluster<'_> {
 
     /// The value of `hutong.journals.per.node`. `None` if it sets no limit, or if this login can't
     /// read it.
-    fn journals_per_node(&self, found: &Found) -> Option<usize> {
+    fn journals_per_node(&self, found: &ClusterState) -> Option<usize> {
         // Reading a setting from a cluster with a failing node could keep the status waiting.
         let is_well = found.nodes.iter().all(|node| node.problem.is_none());
         if !is_well {
@@ -118,9 +118,9 @@ impl Cluster<'_> {
     }
 
     /// The topics that this login may describe.
-    fn topics(&self) -> anyhow::Result<Topics> {
+    fn topics(&self) -> anyhow::Result<TopicSpreads> {
         let mut client = self.client()?;
-        let mut topics = Topics::new();
+        let mut topics = TopicSpreads::new();
         for ((name, _), place) in places_at(client.any(), &[])? {
             let spread = topics.entry(printable(&name)).or_default();
             spread.partitions += 1;
@@ -130,8 +130,8 @@ impl Cluster<'_> {
         for ((name, _), listed) in list_at_seed(&mut client, Listing::Proposed).unwrap_or_default()
         {
             if let Some(spread) = topics.get_mut(&printable(&name)) {
-                spread.would_move |= matches!(listed, Listed::Proposed { .. });
-                spread.stays |= matches!(listed, Listed::Stays(_));
+                spread.would_move |= matches!(listed, ListedMove::Proposed { .. });
+                spread.stays |= matches!(listed, ListedMove::Stays(_));
             }
         }
         Ok(topics)
@@ -139,13 +139,18 @@ impl Cluster<'_> {
 }
 
 /// A share group with its topic, for a list of queues.
-pub(super) fn queue_name(queue: &Subscription) -> String {
+pub(super) fn queue_name(queue: &SubscribedQueues) -> String {
     format!("{} in topic {}", printable(&queue.group), printable(&queue.topic))
 }
 
 /// Advice for a cluster whose partitions lie in too many journals for its disks, or in too few to
 /// use all its CPUs.
-fn of_journals(layout: &Layout, journals: usize, shards: usize, topics: &Topics) -> Option<String> {
+fn of_journals(
+    layout: &Layout,
+    journals: usize,
+    shards: usize,
+    topics: &TopicSpreads,
+) -> Option<String> {
     let used = BTreeSet::from_iter(topics.values().flat_map(|topic| &topic.groups));
     let held = |node| used.iter().filter(|group| layout.holders(***group).contains(node)).count();
     let (most, node) = layout.nodes.keys().map(|node| (held(node), node)).max()?;
@@ -165,7 +170,7 @@ fn of_journals(layout: &Layout, journals: usize, shards: usize, topics: &Topics)
     })
 }
 
-fn of_racks(found: &Found, layout: &Layout, pinned: BTreeSet<RaftGroupId>) -> Vec<String> {
+fn of_racks(found: &ClusterState, layout: &Layout, pinned: BTreeSet<RaftGroupId>) -> Vec<String> {
     let without = found.nodes.iter().filter(|node| node.rack.is_none()).map(|node| node.id);
     let without = Vec::from_iter(without);
     if without.len() == found.nodes.len() {
@@ -180,7 +185,7 @@ fn of_racks(found: &Found, layout: &Layout, pinned: BTreeSet<RaftGroupId>) -> Ve
 
 /// A sentence on which racks the cluster can't lose at the moment, given the replicas that
 /// acknowledge records now.
-fn at_present(found: &Found) -> String {
+fn at_present(found: &ClusterState) -> String {
     let goes_on = |rack: &str, led: &Led| {
         let voters = led.replicas.iter().filter(|replica| replica.votes);
         let caught_up =
@@ -208,13 +213,13 @@ fn at_present(found: &Found) -> String {
 }
 
 /// The names of some topics as a list. `None` if there is no such topic.
-fn named(topics: &Topics, is_meant: impl Fn(&TopicSpread) -> bool) -> Option<String> {
+fn named(topics: &TopicSpreads, is_meant: impl Fn(&TopicSpread) -> bool) -> Option<String> {
     let names = topics.iter().filter(|(_, topic)| is_meant(topic));
     Some(list(&Vec::from_iter(names.map(|(name, _)| name)))).filter(|names| !names.is_empty())
 }
 
 /// Advice for the topics with partitions in group 0.
-fn of_catalog(layout: &Layout, topics: &Topics) -> Option<String> {
+fn of_catalog(layout: &Layout, topics: &TopicSpreads) -> Option<String> {
     let are_spared = layout.spares_catalog();
     let matters = are_spared || layout.count_members() > REPLICAS_USUAL;
     let names = named(topics, |topic| {
@@ -228,7 +233,7 @@ fn of_catalog(layout: &Layout, topics: &Topics) -> Option<String> {
 }
 
 /// The reason why the cluster has fewer groups than shards, if a topic could use more of them.
-fn of_supply(supply: &Supply, journals: Option<usize>, topics: &Topics) -> Option<String> {
+fn of_supply(supply: &Supply, journals: Option<usize>, topics: &TopicSpreads) -> Option<String> {
     // `of_journals` speaks of the limit that the setting makes.
     let is_said = supply.lacking == 0 && journals.is_some();
     let matters = topics.values().any(|topic| topic.partitions > supply.open as usize);
@@ -237,7 +242,7 @@ fn of_supply(supply: &Supply, journals: Option<usize>, topics: &Topics) -> Optio
 
 /// Advice for the topics that could be spread over more shards. Without the `supply`,
 /// only nodes are counted.
-fn of_topics(layout: &Layout, supply: Option<&Supply>, topics: &Topics) -> Option<String> {
+fn of_topics(layout: &Layout, supply: Option<&Supply>, topics: &TopicSpreads) -> Option<String> {
     let nodes = layout.count_members();
     let shards = supply.map_or(0, |supply| supply.shards.min(supply.open + supply.lacking));
     let is_spared = |group: RaftGroupId| group == CATALOG_GROUP && layout.spares_catalog();
@@ -274,7 +279,7 @@ mod tests {
             let groups = groups.iter().copied().map(RaftGroupId).collect();
             (name.to_owned(), TopicSpread { partitions, groups, would_move: true, stays: false })
         };
-        let topics = Topics::from([
+        let topics = TopicSpreads::from([
             topic("old", 3, &[0, 1, 2]),
             topic("wide", 8, &[1, 2]),
             topic("small", 1, &[1]),
@@ -294,7 +299,7 @@ mod tests {
             would_move: true,
             stays: false,
         };
-        let topics = Topics::from([("t".to_owned(), spread)]);
+        let topics = TopicSpreads::from([("t".to_owned(), spread)]);
         let said = |open| {
             let supply = Supply { shards: 12, open, lacking: 0, obstacle: None };
             of_topics(&layout, Some(&supply), &topics)

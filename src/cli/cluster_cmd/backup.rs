@@ -6,20 +6,20 @@ use clap::Args;
 use kafka_protocol::messages::DescribeClusterRequest;
 
 use super::change::Cluster;
-use super::found::Found;
+use super::found::ClusterState;
 use crate::cli::backup::{LimitArgs, NEEDS_BUCKET};
 use crate::cli::bucket::StoreArgs;
 use crate::cli::complain;
 use crate::cli::output::{human_bytes, plural, print};
-use crate::cli::progress::Progress;
+use crate::cli::progress::ProgressLine;
 use crate::cli::stored::{StoredArgs, described, summary};
 use hutong_client::connection::Connection;
 use hutong_client::quorum::Led;
 use hutong_node::backup::Committed;
-use hutong_node::backup::cluster::{Order, back_up, objects};
+use hutong_node::backup::cluster::{BackupOrder, back_up, objects};
 use hutong_node::backup::in_bucket::InBucket;
 use hutong_node::backup::restore::{self, HELD, HOLD_LONGER, Restored};
-use hutong_node::backup::stored::Stored;
+use hutong_node::backup::stored::StoredBackup;
 use hutong_node::config::peers::{self, PeerList};
 use hutong_node::data_dir::read_facts;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -109,7 +109,7 @@ pub struct RestoreArgs {
     without_missing_packs: bool,
 }
 
-impl Found {
+impl ClusterState {
     /// For each Raft group that has a leader: the log index that `index` picks from the leader's
     /// state, and the leader's term.
     pub fn entries(&self, index: fn(&Led) -> i64) -> Committed {
@@ -133,7 +133,7 @@ impl Cluster<'_> {
             let brokers = seed.send(&DescribeClusterRequest::default())?.brokers.into_iter();
             Ok(brokers.map(|broker| (printable(&broker.host), broker.port as u16)).collect())
         };
-        let order = Order {
+        let order = BackupOrder {
             place: &args.place,
             keep: args.keep.into(),
             limits: args.limits.checked()?,
@@ -143,7 +143,7 @@ impl Cluster<'_> {
             timeout: self.timeout,
             warn: complain,
         };
-        let mut shown = Progress::new();
+        let mut shown = ProgressLine::new();
         let mut progress = |bytes| shown.show(|| format!("{} read", human_bytes(bytes)));
         let own = args.bucket.as_ref().map(|address| args.store.open(address)).transpose()?;
         let made = match args.store.open_place(&args.place)? {
@@ -166,7 +166,7 @@ impl Cluster<'_> {
 /// Runs the command `hutong cluster verify`.
 pub fn run_verify(args: &VerifyArgs) -> anyhow::Result<()> {
     let stored = args.stored.open()?;
-    let mut shown = Progress::new();
+    let mut shown = ProgressLine::new();
     stored.verify(&mut |bytes| shown.show(|| format!("{} read", human_bytes(bytes))))?;
     drop(shown);
     let lack = if stored.in_bucket.is_none() && stored.has_packs()? { NEEDS_BUCKET } else { "" };
@@ -182,7 +182,7 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
     let peers = peers::checked(args.peers.clone(), node, 1)?;
     let nodes =
         if peers.is_empty() { vec![node] } else { peers.iter().map(|peer| peer.node).collect() };
-    let mut shown = Progress::new();
+    let mut shown = ProgressLine::new();
     let mut progress = |bytes| shown.show(|| format!("{} read", human_bytes(bytes)));
     let stored = args.stored.open()?;
     let holds_retention = args.hold_retention;
@@ -200,7 +200,8 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
              --without-missing-packs"
         );
     }
-    let order = restore::Order { to: &args.dir, node, nodes: &nodes, holds_retention, only: None };
+    let order =
+        restore::RestoreOrder { to: &args.dir, node, nodes: &nodes, holds_retention, only: None };
     let restored = stored.restore(&order, &mut progress)?;
     drop(shown);
     let Restored { own_groups: own, all_groups: all, .. } = restored;
@@ -230,7 +231,7 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
 
 /// The lines that name the restored records and offsets which have passed their retention, and say
 /// how long they stay. A last line tells of a level that must rise first.
-fn of_retention(stored: &Stored, restored: &Restored) -> String {
+fn of_retention(stored: &StoredBackup, restored: &Restored) -> String {
     let topics = restored.expired.topics.iter().filter(|(_, records)| records.expired > 0);
     let topics = topics.map(|(name, records)| {
         format!(

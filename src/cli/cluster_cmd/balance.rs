@@ -5,13 +5,13 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 
 use super::change::{Cluster, PASSING, PAUSE, WaitArgs, repeated};
-use super::found::Found;
+use super::found::ClusterState;
 use super::{handovers, loads, spread};
 use crate::cli::output::{human_bytes, plural, print, table};
 use hutong_client::cluster::Cluster as Client;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::{Layout, NodeState};
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
 use hutong_core::shard::peers::wire::{self, Request};
 use hutong_node::net::node_connection::NodeConnection;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -43,7 +43,7 @@ pub struct BalanceArgs {
 }
 
 /// A cluster's present placement of leaders and replicas, and the balanced placement to move to.
-struct Plan {
+struct BalancePlan {
     now: Layout,
     next: Layout,
     loads: Loads,
@@ -86,8 +86,9 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    fn spread_partitions(&self, args: &BalanceArgs) -> anyhow::Result<spread::Outcome> {
-        let (Plan { now, loads, .. }, ..) = repeated(PAUSE, PASSING, || self.plan_balance())?;
+    fn spread_partitions(&self, args: &BalanceArgs) -> anyhow::Result<spread::SpreadOutcome> {
+        let (BalancePlan { now, loads, .. }, ..) =
+            repeated(PAUSE, PASSING, || self.plan_balance())?;
         spread::run(&mut self.client()?, &now, &loads, args.dry_run, args.wait.wait)
     }
 
@@ -107,7 +108,7 @@ impl Cluster<'_> {
 
     /// Prints which leaders and replicas will move, and asks a node to move them unless it is a
     /// dry run. Returns the plan if anything moves.
-    fn begin_balance(&self, dry_run: bool) -> anyhow::Result<Option<Plan>> {
+    fn begin_balance(&self, dry_run: bool) -> anyhow::Result<Option<BalancePlan>> {
         let (plan, change, mut node) = self.plan_balance()?;
         if plan.moved().next().is_none() {
             return Ok(None);
@@ -120,7 +121,7 @@ impl Cluster<'_> {
     }
 
     /// The plan for leaders and replicas, the change that asks for it, and the node to ask.
-    fn plan_balance(&self) -> anyhow::Result<(Plan, Change, NodeConnection)> {
+    fn plan_balance(&self) -> anyhow::Result<(BalancePlan, LayoutChange, NodeConnection)> {
         let found = self.query_state()?;
         let up = found.nodes.iter().filter(|node| node.problem.is_none());
         // The controller, which is the leader of Raft group 0, is asked for the layout if it is up.
@@ -139,14 +140,17 @@ impl Cluster<'_> {
             found.nodes.iter().any(|node| node.id == id.0 as i32 && node.problem.is_none())
         };
         let loads = loads::ask(&mut node)?.loads;
-        let change = Change::BalanceLoads { epoch: now.epoch, loads: loads.clone() };
-        let plan =
-            Plan { next: now.balanced(is_up, &loads).map_err(|why| anyhow!(why))?, now, loads };
+        let change = LayoutChange::BalanceLoads { epoch: now.epoch, loads: loads.clone() };
+        let plan = BalancePlan {
+            next: now.balanced(is_up, &loads).map_err(|why| anyhow!(why))?,
+            now,
+            loads,
+        };
         Ok((plan, change, node))
     }
 }
 
-impl Plan {
+impl BalancePlan {
     /// The groups that get another leader or other replicas.
     fn moved(&self) -> impl Iterator<Item = RaftGroupId> {
         self.now.group_ids().filter(|group| self.changes_leader(*group) || self.copies(*group) > 0)
@@ -215,7 +219,7 @@ impl Plan {
         change(now, &next)
     }
 
-    fn is_done(&self, found: &Found) -> bool {
+    fn is_done(&self, found: &ClusterState) -> bool {
         self.moved().all(|group| {
             let led = found.groups.get(group.0 as usize).and_then(|group| group.led.as_ref());
             led.is_some_and(|led| {
@@ -256,7 +260,7 @@ mod tests {
                      1           2 -> 3        2, 3, 4\n\
                      2           3             1, 3, 4 -> 2, 3, 4\n\n\
                      1 leader and 1 replica would move; nothing was changed\n";
-        let mut plan = Plan { now, next, loads: Loads::default() };
+        let mut plan = BalancePlan { now, next, loads: Loads::default() };
         assert_eq!(plan.text(true), shown);
         plan.loads = Loads::of_groups(vec![GroupLoad { partitions: 2, ..GroupLoad::default() }; 4]);
         let shown = plan.text(true);

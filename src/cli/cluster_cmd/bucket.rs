@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::found::{Found, list};
+use super::found::{ClusterState, list};
 use crate::cli::output::human_age;
 use hutong_client::records::now_ms;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::model::text::printable;
 
 /// The state of the bucket according to the node that has seen the newest backup.
-fn newest(found: &Found) -> Option<&BucketHealth> {
+fn newest(found: &ClusterState) -> Option<&BucketHealth> {
     let all =
         found.bucket.iter().map(|(_, health)| health).filter(|health| !health.address.is_empty());
     all.max_by_key(|health| health.backed_up_at_ms)
 }
 
 /// Each problem with the bucket, and the ids of the nodes that report it.
-pub(super) fn problems(found: &Found) -> BTreeMap<String, BTreeSet<i32>> {
+pub(super) fn problems(found: &ClusterState) -> BTreeMap<String, BTreeSet<i32>> {
     let mut all = BTreeMap::<_, BTreeSet<_>>::new();
     for (node, health) in &found.bucket {
         for problem in &health.problems {
@@ -29,13 +29,13 @@ pub(super) fn problems(found: &Found) -> BTreeMap<String, BTreeSet<i32>> {
     all
 }
 
-fn silent_owners(found: &Found) -> Vec<String> {
+fn silent_owners(found: &ClusterState) -> Vec<String> {
     let Some(health) = newest(found) else { return Vec::new() };
     health.silent_owners.iter().map(|owner| format!("{owner:016x}")).collect()
 }
 
 /// The paragraph about the bucket in `hutong cluster status`. `None` if the cluster has no bucket.
-pub(super) fn text(found: &Found) -> Option<String> {
+pub(super) fn text(found: &ClusterState) -> Option<String> {
     let first = newest(found).map(|health| {
         let backup = match health.backed_up_at_ms {
             None => String::new(),
@@ -65,7 +65,7 @@ pub(super) fn text(found: &Found) -> Option<String> {
 }
 
 /// The state of the bucket for `hutong cluster status --json`. `None` if the cluster has no bucket.
-pub(super) fn json(found: &Found) -> Option<Value> {
+pub(super) fn json(found: &ClusterState) -> Option<Value> {
     let problems = problems(found).into_iter();
     let problems = problems.map(|(problem, nodes)| json!({ "problem": problem, "nodes": nodes }));
     let backed_up_at_ms = newest(found).and_then(|health| health.backed_up_at_ms);

@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 use anyhow::{anyhow, bail};
 use clap::Args;
 
-use super::found::Found;
+use super::found::ClusterState;
 use super::query;
 use crate::cli::output::{plural, print};
-use crate::cli::progress::Progress;
+use crate::cli::progress::ProgressLine;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::Login;
 use hutong_client::quorum::Led;
 use hutong_core::metadata::layout::OVERTAKEN;
 use hutong_core::metadata::layout::balance::SHARDS_UNKNOWN;
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change, LEFT, NO_MAJORITY};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, LEFT, LayoutChange, NO_MAJORITY};
 use hutong_node::config::peers::Peer;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_node::net::node_connection::NodeConnection;
@@ -148,7 +148,7 @@ impl Cluster<'_> {
         self.check_address(&args.node)?;
         let Peer { node, host, port } = args.node.clone();
         let before = self.query_state().ok().filter(|_| args.wait.wait > 0);
-        self.change(Change::Add { node, host, port })?;
+        self.change(LayoutChange::Add { node, host, port })?;
         print(&format!("node {node} added; it gets its Raft groups\n"))?;
         let mut good_checks = 0;
         self.wait(&args.wait, "it has its Raft groups", |found| {
@@ -240,7 +240,7 @@ impl Cluster<'_> {
     pub fn drain(&self, args: &DrainArgs) -> anyhow::Result<()> {
         let node = NodeId(args.node);
         let lost = self.query_state()?.leaderless();
-        self.change(Change::Drain { node, drains: !args.undo })?;
+        self.change(LayoutChange::Drain { node, drains: !args.undo })?;
         if args.undo {
             return print(&format!("node {node} may lead Raft groups again\n"));
         }
@@ -257,7 +257,7 @@ impl Cluster<'_> {
     pub fn transfer(&self, args: &TransferArgs) -> anyhow::Result<()> {
         let group = RaftGroupId(args.group);
         let to = NodeId(args.node);
-        self.change(Change::Transfer { group, to })?;
+        self.change(LayoutChange::Transfer { group, to })?;
         print(&format!("moving the leader of Raft group {group} to node {to}\n"))?;
         self.wait(&args.wait, &format!("node {to} leads Raft group {group}"), |found| {
             found.led_by(to.0 as i32).any(|led| led == group.0 as i32)
@@ -268,7 +268,7 @@ impl Cluster<'_> {
     pub fn add_groups(&self, args: &AddGroupsArgs) -> anyhow::Result<()> {
         let Some(count) = args.count else { return self.show_supply() };
         let before = self.query_state()?.groups.len();
-        self.change(Change::AddGroups { count, copies: args.replicas })?;
+        self.change(LayoutChange::AddGroups { count, copies: args.replicas })?;
         let count = count as usize;
         print(&format!("{} more\n", plural(count, "Raft group")))?;
         self.wait(&args.wait, "each has a leader", |found| {
@@ -278,7 +278,7 @@ impl Cluster<'_> {
     }
 
     /// Asks for the state of the cluster.
-    pub(super) fn query_state(&self) -> anyhow::Result<Found> {
+    pub(super) fn query_state(&self) -> anyhow::Result<ClusterState> {
         query::query_state(self.bootstrap, self.timeout, self.login)
     }
 
@@ -290,7 +290,7 @@ impl Cluster<'_> {
     }
 
     /// Asks a node to change the cluster's layout, and tries again after a temporary refusal.
-    pub(super) fn change(&self, change: Change) -> anyhow::Result<()> {
+    pub(super) fn change(&self, change: LayoutChange) -> anyhow::Result<()> {
         self.ask_patiently(&AdminCall::Change(change)).map(drop)
     }
 
@@ -319,14 +319,14 @@ impl Cluster<'_> {
         &self,
         args: &WaitArgs,
         what: &str,
-        mut is_so: impl FnMut(&Found) -> bool,
+        mut is_so: impl FnMut(&ClusterState) -> bool,
     ) -> anyhow::Result<()> {
         if args.wait == 0 {
             return Ok(());
         }
         let until = Instant::now() + Duration::from_secs(args.wait);
         let mut problem = None;
-        let mut progress = Progress::new();
+        let mut progress = ProgressLine::new();
         while Instant::now() < until {
             match self.query_state() {
                 Ok(found) if is_so(&found) => return print(&format!("done: {what}\n")),

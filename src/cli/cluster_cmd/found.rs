@@ -3,7 +3,7 @@
 use crate::cli::output::plural;
 use crate::cli::progress::part_of;
 use hutong_client::connection::Endpoint;
-use hutong_client::quorum::{self, Group, Led, Replica};
+use hutong_client::quorum::{self, Group, Led, QuorumReplica};
 use hutong_core::metadata::layout::{Layout, NodeState};
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::node_health::NodeHealth;
@@ -17,12 +17,12 @@ const NAMED_MAX: usize = 8;
 
 /// The state of a cluster at one moment.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct ClusterState {
     pub cluster_id: String,
     /// The cluster's feature level, if any node has reported it.
     pub level: Option<FeatureLevel>,
     /// The cluster's nodes, in ascending order of their ids.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<NodeStatus>,
     /// The cluster's Raft groups, in ascending order and without gaps.
     pub groups: Vec<Group>,
     /// The planned placement of the groups' replicas on nodes, if any node has reported it.
@@ -35,7 +35,7 @@ pub struct Found {
 
 /// The state of one node of the cluster.
 #[derive(Debug)]
-pub struct Node {
+pub struct NodeStatus {
     pub id: i32,
     /// The address of the node's shard 0.
     pub address: Endpoint,
@@ -55,10 +55,10 @@ pub struct Node {
     pub health: NodeHealth,
 }
 
-impl Node {
+impl NodeStatus {
     /// A phrase for each health problem that the node reports, with the remedy in brackets.
     pub fn health_problems(&self) -> Vec<String> {
-        let Node { id, health, .. } = self;
+        let NodeStatus { id, health, .. } = self;
         let unreached = list(&health.unreached);
         let all = [
             (health.disk_hangs, "has a disk that finishes no write or no read (check the disk)"),
@@ -86,7 +86,7 @@ struct LaggingReplica {
     group: i32,
 }
 
-impl Found {
+impl ClusterState {
     /// A message that the cluster's feature level can be raised, or which nodes prevent that.
     /// `None` if no node supports a higher level.
     pub fn next_level(&self) -> Option<String> {
@@ -149,7 +149,7 @@ impl Found {
     }
 
     /// A node's replicas in the groups that have a leader.
-    pub fn replicas_on(&self, node: i32) -> impl Iterator<Item = &Replica> {
+    pub fn replicas_on(&self, node: i32) -> impl Iterator<Item = &QuorumReplica> {
         quorum::replicas(&self.groups).filter(move |replica| replica.node == node)
     }
 
@@ -189,8 +189,8 @@ impl Found {
             let why = if missing.is_empty() { "look again".to_string() } else { missing };
             return Err(format!("{count} of {groups} without a majority ({list}): {why}"));
         }
-        let problems = Vec::from_iter(self.nodes.iter().flat_map(Node::health_problems));
-        let unable = |node: &&Node| node.health.disk_hangs || node.health.is_out_of_date;
+        let problems = Vec::from_iter(self.nodes.iter().flat_map(NodeStatus::health_problems));
+        let unable = |node: &&NodeStatus| node.health.disk_hangs || node.health.is_out_of_date;
         let stuck = self.nodes.iter().filter(unable).flat_map(|node| self.led_by(node.id));
         let stuck = Vec::from_iter(stuck);
         if !stuck.is_empty() {
@@ -289,7 +289,7 @@ mod tests {
     use hutong_protocol::kafka::replica_lag::ReplicaLag;
 
     fn group(group: i32, ends: [(Option<i64>, bool); 3]) -> Group {
-        let replicas = (1..).zip(ends).map(|(node, (end, heard))| Replica {
+        let replicas = (1..).zip(ends).map(|(node, (end, heard))| QuorumReplica {
             node,
             broker: node * 1000,
             votes: true,
@@ -303,8 +303,8 @@ mod tests {
         Group { group, led: Some(led) }
     }
 
-    fn found(groups: Vec<Group>, problem: Option<&str>) -> Found {
-        let nodes = (1..4).map(|id| Node {
+    fn found(groups: Vec<Group>, problem: Option<&str>) -> ClusterState {
+        let nodes = (1..4).map(|id| NodeStatus {
             id,
             address: Endpoint { host: "h".into(), port: 9092 },
             rack: None,
@@ -316,7 +316,13 @@ mod tests {
             health: NodeHealth::default(),
         });
         let level = Some(FeatureLevel::NEWEST);
-        Found { cluster_id: "c".into(), level, nodes: nodes.collect(), groups, ..Found::default() }
+        ClusterState {
+            cluster_id: "c".into(),
+            level,
+            nodes: nodes.collect(),
+            groups,
+            ..ClusterState::default()
+        }
     }
 
     const FINE: [(Option<i64>, bool); 3] = [(Some(10), true); 3];

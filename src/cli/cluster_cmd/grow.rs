@@ -5,7 +5,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 
 use super::change::{AddArgs, Cluster, WaitArgs, is_refusal};
-use super::found::Found;
+use super::found::ClusterState;
 use crate::cli::complain;
 use crate::cli::output::{plural, print};
 use hutong_core::metadata::layout::Layout;
@@ -89,7 +89,7 @@ fn is_at(id: NodeId, address: Option<&(String, u16)>, peer: &Peer) -> bool {
 }
 
 /// The cluster's layout. Fails if it has a node that `peers` lacks.
-fn layout_within(found: Found, peers: &[Peer]) -> Result<Layout> {
+fn layout_within(found: ClusterState, peers: &[Peer]) -> Result<Layout> {
     let layout = found.layout.context(NO_LAYOUT)?;
     for (id, node) in &layout.nodes {
         if !peers.iter().any(|peer| is_at(*id, node.address.as_ref(), peer)) {

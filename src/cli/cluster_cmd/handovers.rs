@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::anyhow;
 
 use super::change::{Cluster, PAUSE, WaitArgs};
-use super::found::{Found, list};
+use super::found::{ClusterState, list};
 use crate::cli::complain;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
@@ -26,7 +26,7 @@ pub(super) struct Handover {
 }
 
 /// The handovers that the layout asks for. There are none if no node tells the layout.
-pub(super) fn due(found: &Found) -> Vec<Handover> {
+pub(super) fn due(found: &ClusterState) -> Vec<Handover> {
     let Some(layout) = &found.layout else { return Vec::new() };
     let handover = |group: RaftGroupId| {
         let to = layout.first(group)?;

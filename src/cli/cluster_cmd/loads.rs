@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow};
 
 use super::change::{Cluster, PAUSE};
-use super::found::Found;
+use super::found::ClusterState;
 use crate::cli::complain;
 use crate::cli::output::{plural, print};
 use hutong_core::metadata::layout::growth::Supply;
@@ -26,7 +26,7 @@ pub(super) fn ask(node: &mut NodeConnection) -> anyhow::Result<LoadsTold> {
 
 impl Cluster<'_> {
     /// The loads that the leader of group 0 knows.
-    pub(super) fn loads(&self, found: &Found) -> anyhow::Result<LoadsTold> {
+    pub(super) fn loads(&self, found: &ClusterState) -> anyhow::Result<LoadsTold> {
         let leader = found.leaders().find(|(group, _)| *group == 0).map(|(_, led)| led.node);
         let node =
             found.nodes.iter().find(|node| Some(node.id) == leader && node.problem.is_none());
@@ -37,8 +37,8 @@ impl Cluster<'_> {
     /// How many groups the cluster has for its shards, once its nodes have met.
     fn wait_for_supply(
         &self,
-        is_final: impl Fn(&Found, &Supply) -> bool,
-    ) -> anyhow::Result<(Found, Supply)> {
+        is_final: impl Fn(&ClusterState, &Supply) -> bool,
+    ) -> anyhow::Result<(ClusterState, Supply)> {
         let until = Instant::now() + GROWTH_MAX;
         loop {
             let told = self.query_state().and_then(|found| Ok((self.loads(&found)?, found)));
@@ -60,13 +60,13 @@ impl Cluster<'_> {
 
     /// Waits for the groups that the cluster adds for a new node, so that the next topic uses them.
     /// The cluster had `before` without that node.
-    pub(super) fn wait_for_growth(&self, before: &Found) -> anyhow::Result<()> {
+    pub(super) fn wait_for_growth(&self, before: &ClusterState) -> anyhow::Result<()> {
         // A login that isn't told the layout isn't told the loads either.
         if before.layout.is_none() {
             return Ok(());
         }
         let known = before.groups.len();
-        let is_done = |found: &Found, supply: &Supply| {
+        let is_done = |found: &ClusterState, supply: &Supply| {
             !supply.is_growing() && found.groups.iter().skip(known).all(|group| group.led.is_some())
         };
         match self.wait_for_supply(is_done) {

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumResponse,
 };
 
-use super::found::{Found, Node};
+use super::found::{ClusterState, NodeStatus};
 use hutong_client::connection::{ClientError, Connection, Endpoint, explained};
 use hutong_client::login::Login;
 use hutong_client::quorum::{self, Quorums, node_of};
@@ -41,7 +41,7 @@ pub fn query_state(
     bootstrap: &[Endpoint],
     timeout: Duration,
     login: &Login,
-) -> anyhow::Result<Found> {
+) -> anyhow::Result<ClusterState> {
     let mut seed = Connection::open_first_as(bootstrap, timeout, login)?;
     let fenced_too = seed.version::<DescribeClusterRequest>()? >= FENCED_FROM;
     let request = DescribeClusterRequest::default().with_include_fenced_brokers(fenced_too);
@@ -51,7 +51,8 @@ pub fn query_state(
     }
     let nodes = nodes(&described)?;
     let cluster_id = described.cluster_id.to_string();
-    let mut search = Search { timeout, cluster_id, login: login.clone(), ..Search::default() };
+    let mut search =
+        LeaderSearch { timeout, cluster_id, login: login.clone(), ..LeaderSearch::default() };
     for broker in &described.brokers {
         let port = u16::try_from(broker.port).unwrap_or(0);
         let at = Endpoint { host: printable(&broker.host), port };
@@ -68,7 +69,7 @@ pub fn query_state(
     let bucket = directories
         .iter()
         .filter_map(|(node, directory)| Some((*node, BucketHealth::of(directory)?)));
-    let mut nodes: Vec<Node> = nodes.into_values().collect();
+    let mut nodes: Vec<NodeStatus> = nodes.into_values().collect();
     for node in &mut nodes {
         node.problem = search.problems.get(&first_broker(node.id)).cloned();
         node.disk_full =
@@ -82,18 +83,18 @@ pub fn query_state(
     let controller = groups.first().and_then(|first| Some(first.led.as_ref()?.node));
     let (level, layout) = ask_for_releases_and_layout(&mut nodes, controller, login);
     let cluster_id = printable(&described.cluster_id);
-    Ok(Found { cluster_id, level, nodes, groups, layout, advice: Vec::new(), bucket })
+    Ok(ClusterState { cluster_id, level, nodes, groups, layout, advice: Vec::new(), bucket })
 }
 
 /// The nodes that the brokers belong to, by id.
-fn nodes(described: &DescribeClusterResponse) -> anyhow::Result<BTreeMap<i32, Node>> {
-    let mut nodes = BTreeMap::<i32, Node>::new();
+fn nodes(described: &DescribeClusterResponse) -> anyhow::Result<BTreeMap<i32, NodeStatus>> {
+    let mut nodes = BTreeMap::<i32, NodeStatus>::new();
     for broker in &described.brokers {
         let id = node_of(*broker.broker_id);
         let port = u16::try_from(broker.port)
             .with_context(|| format!("broker {} has port {}", *broker.broker_id, broker.port))?;
         let address = Endpoint { host: printable(&broker.host), port };
-        let node = nodes.entry(id).or_insert_with(|| Node {
+        let node = nodes.entry(id).or_insert_with(|| NodeStatus {
             id,
             address,
             rack: real_rack(broker.rack.as_deref()).map(printable),
@@ -115,7 +116,7 @@ fn nodes(described: &DescribeClusterResponse) -> anyhow::Result<BTreeMap<i32, No
 /// asked for in the nodes' own protocol. Returns the cluster's feature level and layout, unless all
 /// nodes refuse that protocol to this client.
 fn ask_for_releases_and_layout(
-    nodes: &mut [Node],
+    nodes: &mut [NodeStatus],
     controller: Option<i32>,
     login: &Login,
 ) -> (Option<FeatureLevel>, Option<Layout>) {
@@ -152,7 +153,7 @@ fn first_broker(node: i32) -> i32 {
 
 /// A search for the leaders of all Raft groups, with the answers that it has so far.
 #[derive(Default)]
-struct Search {
+struct LeaderSearch {
     timeout: Duration,
     login: Login,
     cluster_id: String,
@@ -163,11 +164,11 @@ struct Search {
     known: Quorums,
 }
 
-impl Search {
+impl LeaderSearch {
     /// Finds the leaders of all Raft groups. It asks shard 0 of each node first, and then the
     /// leaders that these shards name. The search ends when each group's leader has answered, or
     /// after a fixed number of attempts.
-    fn run(&mut self, nodes: &BTreeMap<i32, Node>) -> anyhow::Result<()> {
+    fn run(&mut self, nodes: &BTreeMap<i32, NodeStatus>) -> anyhow::Result<()> {
         for round in 0..ROUNDS {
             if round > 0 {
                 std::thread::sleep(PAUSE);

@@ -9,13 +9,13 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 
 use super::change::{Cluster, PAUSE, WaitArgs, is_refusal};
-use super::found::Found;
+use super::found::ClusterState;
 use crate::cli::output::print;
-use crate::cli::progress::Progress;
+use crate::cli::progress::ProgressLine;
 use crate::cli::topic::delete::delete_for_good;
 use hutong_client::connection::Endpoint;
 use hutong_core::metadata::layout::{BEING_REMOVED, NodeState, OVERTAKEN, STILL_NEEDED};
-use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, Change, REMOVALS_FROM};
+use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, LayoutChange, REMOVALS_FROM};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::text::printable;
 
@@ -61,7 +61,7 @@ impl Cluster<'_> {
         if !args.delete_topics.is_empty() {
             cluster.delete_lost_topics(node, &args.delete_topics)?;
         }
-        match cluster.change(Change::Remove { node }) {
+        match cluster.change(LayoutChange::Remove { node }) {
             // An earlier command has begun to remove the node, but didn't wait for the end.
             Err(error) if error.to_string().contains(BEING_REMOVED) => {}
             removed => removed?,
@@ -78,7 +78,7 @@ impl Cluster<'_> {
     }
 
     fn cancel_removal(&self, node: NodeId, wait: &WaitArgs) -> anyhow::Result<()> {
-        self.change(Change::CancelRemoval { node })?;
+        self.change(LayoutChange::CancelRemoval { node })?;
         print(&format!(
             "node {node} stays; 'hutong cluster balance' gives it its share of the Raft groups \
              again\n"
@@ -113,7 +113,7 @@ impl Cluster<'_> {
     /// Waits until no group has the node, and lets the cluster forget it.
     fn forget_when_empty(&self, node: NodeId, seconds: u64) -> anyhow::Result<()> {
         let until = Instant::now() + Duration::from_secs(seconds);
-        let mut progress = Progress::new();
+        let mut progress = ProgressLine::new();
         loop {
             let obstacle = match self.query_state() {
                 Ok(found) => {
@@ -138,7 +138,7 @@ impl Cluster<'_> {
     }
 
     /// Tries to let the cluster forget a node. Returns what is still in the way.
-    fn forget(&self, node: NodeId, found: &Found) -> anyhow::Result<Option<String>> {
+    fn forget(&self, node: NodeId, found: &ClusterState) -> anyhow::Result<Option<String>> {
         let known = found.layout.as_ref().and_then(|layout| layout.nodes.get(&node));
         let is_cancelled = known.is_some_and(|known| known.state != NodeState::Leaving);
         // A node of release 0.5.0 forgets any node that it is asked to.
@@ -154,7 +154,7 @@ impl Cluster<'_> {
             )));
         }
         let passes = |why: String| why.contains(STILL_NEEDED) || why.contains(OVERTAKEN);
-        match self.change(Change::Forget { node }) {
+        match self.change(LayoutChange::Forget { node }) {
             Err(error) if passes(error.to_string()) => Ok(Some(error.to_string())),
             forgotten => forgotten.map(|()| None),
         }
@@ -163,7 +163,7 @@ impl Cluster<'_> {
 
 /// The addresses of the nodes that can decide on a removal, the controller first. Nodes that leave
 /// drop the catalog in the end.
-fn deciders(found: &Found, removed: NodeId) -> Vec<Endpoint> {
+fn deciders(found: &ClusterState, removed: NodeId) -> Vec<Endpoint> {
     let controller = found.leaders().find(|(group, _)| *group == 0).map(|(_, led)| led.node);
     let stay = found.nodes.iter().filter(|node| node.state != NodeState::Leaving);
     let mut nodes = Vec::from_iter(stay.filter(|node| node.id != removed.0 as i32));

@@ -6,24 +6,24 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
-use crate::cli::moves::{Watch, all_accepted};
+use crate::cli::moves::{MoveWatch, all_accepted};
 use crate::cli::output::{human_bytes, or_dash, plural, print, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::records::leaders::id_of;
 use hutong_client::topic::metadata;
-use hutong_client::topic::moves::{self, Moves, Partition, Place};
+use hutong_client::topic::moves::{self, MovedPartition, Moves, PartitionPlace};
 use hutong_client::topic::sizes::{Size, Sizes};
 use hutong_core::metadata::layout::Layout;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::room::PLANNED_PERCENT;
-use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing};
+use hutong_protocol::kafka::move_fields::{ListedMove, Listing, MoveGoal};
 use hutong_protocol::limits::MOVES_MAX;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::text::printable;
 
 /// The result of the plan for partitions.
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct SpreadOutcome {
     pub has_moves: bool,
     /// A line for each node that had no room for some of the copies.
     pub without_room: String,
@@ -37,10 +37,10 @@ pub(super) fn run(
     loads: &Loads,
     dry_run: bool,
     wait: u64,
-) -> Result<Outcome> {
+) -> Result<SpreadOutcome> {
     let mut plan = proposed(cluster)?;
     if plan.is_empty() {
-        return Ok(Outcome::default());
+        return Ok(SpreadOutcome::default());
     }
     let mut names = Vec::from_iter(plan.keys().map(|(name, _)| name.clone()));
     names.dedup();
@@ -53,17 +53,17 @@ pub(super) fn run(
             carry_out(cluster, &plan, &topics, wait)?;
         }
     }
-    Ok(Outcome { has_moves: !plan.is_empty(), without_room })
+    Ok(SpreadOutcome { has_moves: !plan.is_empty(), without_room })
 }
 
 fn sizes_of(
     cluster: &mut Cluster,
     plan: &Moves,
     topics: &[MetadataResponseTopic],
-) -> BTreeMap<Partition, Size> {
+) -> BTreeMap<MovedPartition, Size> {
     let sizes = Sizes::of_all(cluster, topics);
     let topics = BTreeMap::from_iter(topics.iter().map(|topic| (metadata::name(topic), topic)));
-    let size = |partition: &Partition| {
+    let size = |partition: &MovedPartition| {
         let (name, number) = partition;
         Some((partition.clone(), sizes.of_partition(topics.get(name)?, *number)?))
     };
@@ -74,7 +74,7 @@ fn sizes_of(
 /// them. Returns the lines that say so.
 fn keep_fitting(
     plan: &mut Moves,
-    sizes: &BTreeMap<Partition, Size>,
+    sizes: &BTreeMap<MovedPartition, Size>,
     layout: &Layout,
     loads: &Loads,
 ) -> String {
@@ -82,7 +82,7 @@ fn keep_fitting(
     let mut rooms = BTreeMap::from_iter(layout.nodes.keys().map(room));
     let mut left_out = BTreeMap::<NodeId, usize>::new();
     plan.retain(|partition, listed| {
-        let Listed::Proposed { to, .. } = listed else { return true };
+        let ListedMove::Proposed { to, .. } = listed else { return true };
         let bytes = sizes.get(partition).map_or(0, |size| size.disk_bytes);
         let takers = layout.holders(*to);
         if let Some(full) = takers.iter().find(|node| rooms[node] < bytes) {
@@ -111,8 +111,8 @@ fn carry_out(
 ) -> Result<()> {
     let mut by_topic = BTreeMap::<_, Vec<_>>::new();
     for ((topic, number), listed) in plan {
-        if let Listed::Proposed { to, .. } = listed {
-            by_topic.entry(topic).or_default().push(Goal::Planned(*to).for_partition(*number));
+        if let ListedMove::Proposed { to, .. } = listed {
+            by_topic.entry(topic).or_default().push(MoveGoal::Planned(*to).for_partition(*number));
         }
     }
     for (topic, partitions) in by_topic {
@@ -121,13 +121,13 @@ fn carry_out(
     if wait == 0 {
         return Ok(());
     }
-    let is_in_place = |partition: &Partition, place: &Place| match plan[partition] {
-        Listed::Proposed { to, .. } => to == place.group,
+    let is_in_place = |partition: &MovedPartition, place: &PartitionPlace| match plan[partition] {
+        ListedMove::Proposed { to, .. } => to == place.group,
         _ => false,
     };
     let ids = topics.iter().filter_map(|topic| Some((topic.name.clone()?, id_of(topic)?)));
     let partitions = plan.keys().cloned().collect();
-    Watch::begin(cluster, &partitions, ids.collect(), is_in_place)?.wait(cluster, wait)?;
+    MoveWatch::begin(cluster, &partitions, ids.collect(), is_in_place)?.wait(cluster, wait)?;
     match plan.len() < MOVES_MAX || proposed(cluster)?.is_empty() {
         true => print("done: the partitions have moved\n"),
         false => print("the partitions have moved, and more should: run this command again\n"),
@@ -139,7 +139,7 @@ pub(super) fn staying(cluster: &mut Cluster) -> Result<String> {
     cluster.turn_to_up_to_date()?;
     let mut counts = BTreeMap::<_, usize>::new();
     for ((topic, _), listed) in moves::list(cluster, Listing::Proposed)? {
-        if let Listed::Stays(why) = listed {
+        if let ListedMove::Stays(why) = listed {
             *counts.entry((topic, why.to_string())).or_default() += 1;
         }
     }
@@ -155,15 +155,15 @@ fn proposed(cluster: &mut Cluster) -> Result<Moves> {
     cluster.turn_to_up_to_date()?;
     let mut all =
         moves::list(cluster, Listing::Proposed).context("can't plan moves of partitions")?;
-    all.retain(|_, listed| matches!(listed, Listed::Proposed { .. }));
+    all.retain(|_, listed| matches!(listed, ListedMove::Proposed { .. }));
     Ok(all)
 }
 
 /// A table of the moves with their sizes and reasons, and their sum.
-fn preview(plan: &Moves, sizes: &BTreeMap<Partition, Size>, dry_run: bool) -> String {
+fn preview(plan: &Moves, sizes: &BTreeMap<MovedPartition, Size>, dry_run: bool) -> String {
     let (mut rows, mut total) = (Vec::new(), 0);
     for (partition @ (name, number), listed) in plan {
-        let Listed::Proposed { from, to, motive } = listed else { continue };
+        let ListedMove::Proposed { from, to, motive } = listed else { continue };
         let size = sizes.get(partition);
         total += size.map_or(0, |size| size.bytes);
         let size = or_dash(size.map(|size| human_bytes(size.bytes)));

@@ -7,10 +7,12 @@ use clap::Args;
 
 use super::advice::{QUEUE_CURE, queue_name};
 use super::change::{Cluster, PAUSE, repeated};
-use super::found::{Found, list};
+use super::found::{ClusterState, list};
 use crate::cli::complain;
 use crate::cli::output::print;
-use hutong_client::queue::holding::{Subscription, retention_ms, subscriptions, waits_by_default};
+use hutong_client::queue::holding::{
+    SubscribedQueues, retention_ms, subscriptions, waits_by_default,
+};
 use hutong_client::topic::settings::settings;
 use hutong_core::metadata::layout::OVERTAKEN;
 use hutong_core::shard::peers::wire::admin_call::AdminCall;
@@ -106,7 +108,7 @@ impl Cluster<'_> {
         let all = subscriptions(&mut client, |_| true)?;
         let topics = BTreeSet::from_iter(all.iter().map(|queue| queue.topic.clone()));
         let topics = settings(&mut client, &Vec::from_iter(topics))?;
-        let is_neglected = |queue: &&Subscription| {
+        let is_neglected = |queue: &&SubscribedQueues| {
             let is_left = !queue.has_members || queue.state.lost > 0;
             match topics.get(&queue.topic) {
                 Some(Some(own)) => {
@@ -120,7 +122,12 @@ impl Cluster<'_> {
     }
 
     /// Asks the leader of group 0 to raise the cluster's feature level to `to`.
-    fn raise(&self, found: &Found, level: FeatureLevel, to: FeatureLevel) -> anyhow::Result<()> {
+    fn raise(
+        &self,
+        found: &ClusterState,
+        level: FeatureLevel,
+        to: FeatureLevel,
+    ) -> anyhow::Result<()> {
         let (_, leader) =
             found.leaders().find(|(group, _)| *group == CATALOG_GROUP).context(NO_LEADER)?;
         let node = found.nodes.iter().find(|node| node.id == leader.node);
@@ -141,7 +148,7 @@ impl Cluster<'_> {
 /// The feature level to ask for: the highest that all answering nodes support, if it is above the
 /// current `level`. Otherwise it is the highest that any node supports, so that the refusal names
 /// the nodes that hold the upgrade up.
-fn next_level(found: &Found, level: FeatureLevel) -> Option<FeatureLevel> {
+fn next_level(found: &ClusterState, level: FeatureLevel) -> Option<FeatureLevel> {
     let known = || found.nodes.iter().filter_map(|node| Some(node.program.as_ref()?.level));
     [known().min(), known().max()].into_iter().flatten().find(|known| *known > level)
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::bucket;
-use super::found::{Found, Node, list};
+use super::found::{ClusterState, NodeStatus, list};
 use crate::cli::output::{human_age, human_bytes, plural, table};
-use hutong_client::quorum::{Group, Led, Replica};
+use hutong_client::quorum::{Group, Led, QuorumReplica};
 use hutong_core::metadata::layout::NodeState;
 use hutong_node::backup::restore::HOLD_LONGER;
 use hutong_protocol::kafka::replica_lag::{NodeLag, ReplicaLag};
@@ -15,7 +15,7 @@ use hutong_protocol::model::text::printable;
 
 /// Lists nodes and groups. The last line says that the cluster is healthy. If it isn't, the caller
 /// shows that as an error.
-pub fn text(found: &Found) -> String {
+pub fn text(found: &ClusterState) -> String {
     let mut text = format!(
         "cluster {}: {}, {}{}\n\n",
         found.cluster_id,
@@ -56,21 +56,21 @@ pub fn text(found: &Found) -> String {
 }
 
 /// How long every node still spares restored records. `None` if no node does.
-fn spared(found: &Found) -> Option<Duration> {
+fn spared(found: &ClusterState) -> Option<Duration> {
     let left = found.nodes.iter().map(|node| node.health.spared_ms).filter(|ms| *ms > 0);
     left.min().map(Duration::from_millis)
 }
 
-fn of_restore(found: &Found) -> Option<String> {
+fn of_restore(found: &ClusterState) -> Option<String> {
     let left = human_age(spared(found)?);
     Some(format!("retention by age spares the restored records for another {left}: {HOLD_LONGER}"))
 }
 
-fn release(node: &Node) -> String {
+fn release(node: &NodeStatus) -> String {
     node.program.as_ref().map_or("?".to_string(), |program| printable(&program.name))
 }
 
-fn state(node: &Node) -> String {
+fn state(node: &NodeStatus) -> String {
     let purpose = match node.state {
         NodeState::Member => "",
         NodeState::Draining => "drained, ",
@@ -98,7 +98,7 @@ fn group_row(group: &Group) -> Vec<String> {
 }
 
 /// The state of a replica, which is shown after its name.
-fn how_far(led: &Led, replica: &Replica) -> String {
+fn how_far(led: &Led, replica: &QuorumReplica) -> String {
     if replica.broker == led.leader {
         return "leads".to_string();
     }
@@ -121,7 +121,7 @@ fn how_far(led: &Led, replica: &Replica) -> String {
 
 /// A sentence on a node that is catching up, or is silent and lacks entries. Under load, the
 /// replicas of any other node lack a little, too.
-fn node_behind(found: &Found, node: i32) -> Option<String> {
+fn node_behind(found: &ClusterState, node: i32) -> Option<String> {
     let lag = found.lag_of(node).filter(|lag| lag.bytes > 0)?;
     (lag.is_catching_up || found.replicas_on(node).any(|replica| !replica.heard))
         .then(|| format!("node {node} is {}", how_far_behind(lag)))
@@ -139,7 +139,7 @@ fn how_far_behind(lag: NodeLag) -> String {
 }
 
 /// The state of a cluster as JSON.
-pub fn json(found: &Found) -> Value {
+pub fn json(found: &ClusterState) -> Value {
     let verdict = found.verdict();
     let nodes = found.nodes.iter().map(|node| {
         let lag = found.lag_of(node.id);
@@ -176,7 +176,7 @@ pub fn json(found: &Found) -> Value {
 }
 
 fn group_json(group: &Group) -> Value {
-    let replica = |led: &Led, replica: &Replica| {
+    let replica = |led: &Led, replica: &QuorumReplica| {
         let time_left = replica.behind.and_then(ReplicaLag::time_left);
         json!({
             "node": replica.node,

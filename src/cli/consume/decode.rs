@@ -8,13 +8,13 @@ use anyhow::{Context, Error, Result, anyhow};
 use crate::cli::complain;
 use crate::cli::output::human_plural;
 use crate::cli::registry::Remote;
-use crate::cli::schema::names::Parts;
+use crate::cli::schema::names::EncodedParts;
 use crate::json::print::DecodedField;
-use crate::schemas::{Cache, Decoded, Decoder, Failure, Subjects, field_of, name_in_words};
+use crate::schemas::{Cache, Decoded, Decoder, RegistryFailure, Subjects, field_of, name_in_words};
 use hutong_client::records::Record;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_schema::registry::subject::DEFAULT_CONTEXT;
-use hutong_schema::wire::Part;
+use hutong_schema::wire::RecordPart;
 
 /// So many fields that stay undecoded get a warning of their own. After them, each power of ten
 /// does.
@@ -37,7 +37,7 @@ pub struct Decoding {
     cache: Cache,
     /// By topic.
     subjects: BTreeMap<String, Subjects>,
-    parts: Parts,
+    parts: EncodedParts,
     keeps_undecodable: bool,
     retry_timeout: RetryTimeout,
     undecodable: AtomicU64,
@@ -48,7 +48,7 @@ impl Decoding {
     pub fn new(
         remote: Remote,
         subjects: BTreeMap<String, Subjects>,
-        parts: Parts,
+        parts: EncodedParts,
         keeps_undecodable: bool,
         retry_timeout: RetryTimeout,
     ) -> Decoding {
@@ -62,7 +62,7 @@ impl Decoding {
     /// The reason, with [`Undecoded`] as its context.
     pub fn decode(
         &self,
-        part: Part,
+        part: RecordPart,
         (topic, partition): (&str, i32),
         record: &Record<'_>,
     ) -> Result<Option<DecodedField>> {
@@ -77,7 +77,10 @@ impl Decoding {
             Some(Decoded { name, json: Ok(json) }) => {
                 return Ok(Some(DecodedField { name, json: json.text }));
             }
-            Some(Decoded { json: Err(failure @ Failure::Refused { status: 401, .. }), .. }) => {
+            Some(Decoded {
+                json: Err(failure @ RegistryFailure::Refused { status: 401, .. }),
+                ..
+            }) => {
                 return Err(Error::new(failure).context(place()));
             }
             Some(Decoded { name, json: Err(why) }) => {
@@ -88,7 +91,7 @@ impl Decoding {
         };
         if !self.keeps_undecodable {
             let keys = if self.parts.is_optional(part) { "--decode=value or " } else { "" };
-            let cure = format!("{keys}--keep-undecodable prints it as it is");
+            let cure = format!("{keys}--keep-undecodable prints it is");
             return Err(anyhow!("{why}; {cure}").context(place()));
         }
         self.warn(&place(), &why);
@@ -96,7 +99,12 @@ impl Decoding {
     }
 
     /// Fails if the registry is away. That says nothing about the record, so it is asked again.
-    fn attempt(&self, context: &str, part: Part, record: &Record<'_>) -> Result<Option<Decoded>> {
+    fn attempt(
+        &self,
+        context: &str,
+        part: RecordPart,
+        record: &Record<'_>,
+    ) -> Result<Option<Decoded>> {
         // A decoder that has met unknown ids stops asking. Here, each record must be tried.
         match Decoder::new(self.remote.registry(), &self.cache).decode(context, part, record) {
             Some(Decoded { name, json: Err(failure) }) if failure.may_pass() => {

@@ -16,10 +16,10 @@ const DATE_MS_MAX: u64 = 253_402_300_799_999;
 
 /// A parsed `--format`: the parts of each record to print, and the text between them.
 #[derive(Clone, Debug)]
-pub struct Format(Vec<Part>);
+pub struct Format(Vec<FormatPart>);
 
 #[derive(Clone, Debug)]
-enum Part {
+enum FormatPart {
     Text(Vec<u8>),
     Key(Encoding),
     Value(Encoding),
@@ -64,27 +64,29 @@ impl FromStr for Format {
             } else {
                 let mut bytes = Vec::new();
                 put_unescaped(&mut bytes, first, &mut rest)?;
-                parts.push(Part::Text(bytes));
+                parts.push(FormatPart::Text(bytes));
             }
         }
         Ok(Format(parts))
     }
 }
 
-fn field(rest: &mut Chars<'_>) -> Result<Part, &'static str> {
+fn field(rest: &mut Chars<'_>) -> Result<FormatPart, &'static str> {
     Ok(match rest.next() {
         // kcat calls the value %s, and its size %S.
-        Some('v' | 's') => Part::Value(encoding(rest)?),
-        Some('V' | 'S') => Part::ValueSize,
-        Some('k') => Part::Key(encoding(rest)?),
-        Some('K') => Part::KeySize,
-        Some('h') => braced(rest)?.map_or(Part::Headers, |name| Part::Header(name.into())),
-        Some('t') => Part::Topic,
-        Some('p') => Part::Partition,
-        Some('o') => Part::Offset,
-        Some('T') => Part::Milliseconds,
-        Some('d') => Part::Time,
-        Some('%') => Part::Text(b"%".into()),
+        Some('v' | 's') => FormatPart::Value(encoding(rest)?),
+        Some('V' | 'S') => FormatPart::ValueSize,
+        Some('k') => FormatPart::Key(encoding(rest)?),
+        Some('K') => FormatPart::KeySize,
+        Some('h') => {
+            braced(rest)?.map_or(FormatPart::Headers, |name| FormatPart::Header(name.into()))
+        }
+        Some('t') => FormatPart::Topic,
+        Some('p') => FormatPart::Partition,
+        Some('o') => FormatPart::Offset,
+        Some('T') => FormatPart::Milliseconds,
+        Some('d') => FormatPart::Time,
+        Some('%') => FormatPart::Text(b"%".into()),
         _ => return Err("the fields are %v, %k, %V, %K, %h, %t, %p, %o, %d, %T and %%"),
     })
 }
@@ -107,10 +109,10 @@ fn braced<'a>(rest: &mut Chars<'a>) -> Result<Option<&'a str>, &'static str> {
 
 impl Format {
     /// Whether the format prints anything of the key, or of the value.
-    pub fn shows(&self, wanted: wire::Part) -> bool {
+    pub fn shows(&self, wanted: wire::RecordPart) -> bool {
         self.0.iter().any(|part| match wanted {
-            wire::Part::Key => matches!(part, Part::Key(_) | Part::KeySize),
-            wire::Part::Value => matches!(part, Part::Value(_) | Part::ValueSize),
+            wire::RecordPart::Key => matches!(part, FormatPart::Key(_) | FormatPart::KeySize),
+            wire::RecordPart::Value => matches!(part, FormatPart::Value(_) | FormatPart::ValueSize),
         })
     }
 
@@ -124,28 +126,30 @@ impl Format {
     ) -> io::Result<()> {
         let size = |field: Option<&[u8]>| field.map_or(-1, |bytes| bytes.len() as i64);
         self.0.iter().try_for_each(|part| match part {
-            Part::Text(text) => out.write_all(text),
-            Part::Key(encoding) => style.put(out, record.key, *encoding),
-            Part::Value(encoding) => style.put(out, record.value, *encoding),
-            Part::KeySize => write!(out, "{}", size(record.key)),
-            Part::ValueSize => write!(out, "{}", size(record.value)),
-            Part::Headers => record.headers.enumerate().try_for_each(|(at, (name, value))| {
-                if at > 0 {
-                    out.push(b',');
-                }
-                style.put(out, Some(name), Encoding::Plain)?;
-                out.push(b'=');
-                style.put(out, value, Encoding::Plain)
-            }),
-            Part::Header(wanted) => {
+            FormatPart::Text(text) => out.write_all(text),
+            FormatPart::Key(encoding) => style.put(out, record.key, *encoding),
+            FormatPart::Value(encoding) => style.put(out, record.value, *encoding),
+            FormatPart::KeySize => write!(out, "{}", size(record.key)),
+            FormatPart::ValueSize => write!(out, "{}", size(record.value)),
+            FormatPart::Headers => {
+                record.headers.enumerate().try_for_each(|(at, (name, value))| {
+                    if at > 0 {
+                        out.push(b',');
+                    }
+                    style.put(out, Some(name), Encoding::Plain)?;
+                    out.push(b'=');
+                    style.put(out, value, Encoding::Plain)
+                })
+            }
+            FormatPart::Header(wanted) => {
                 let last = record.headers.filter(|(name, _)| *name == wanted.as_bytes()).last();
                 style.put(out, last.and_then(|(_, value)| value), Encoding::Plain)
             }
-            Part::Topic => style.put(out, Some(topic.as_bytes()), Encoding::Plain),
-            Part::Partition => write!(out, "{partition}"),
-            Part::Offset => write!(out, "{}", record.offset),
-            Part::Milliseconds => write!(out, "{}", record.timestamp),
-            Part::Time => put_time(out, record.timestamp),
+            FormatPart::Topic => style.put(out, Some(topic.as_bytes()), Encoding::Plain),
+            FormatPart::Partition => write!(out, "{partition}"),
+            FormatPart::Offset => write!(out, "{}", record.offset),
+            FormatPart::Milliseconds => write!(out, "{}", record.timestamp),
+            FormatPart::Time => put_time(out, record.timestamp),
         })
     }
 }

@@ -32,7 +32,7 @@ use super::limits::WORKER_JOBS_MAX;
 use super::position::Position;
 use super::registry::RegistryArgs;
 use super::retry::RetryArgs;
-use super::schema::names::Parts;
+use super::schema::names::EncodedParts;
 use crate::schemas::Subjects;
 use decode::{Decoding, Undecoded};
 use format::Format;
@@ -43,7 +43,7 @@ use hutong_client::records::retry::Interrupted;
 use hutong_protocol::model::units::duration;
 use hutong_protocol::security::secret::Secret;
 use hutong_tls::secret_file::read_password;
-use printer::Printer;
+use printer::RecordPrinter;
 pub(super) use queue::guard;
 use queue::post::url::{PASSWORD_VARIABLE, Url};
 
@@ -148,7 +148,7 @@ pub struct ConsumeArgs {
     /// =key or =value decodes only that part. A record that can't be decoded ends the command
     #[arg(long, value_name = "PART", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "both", hide_possible_values = true)]
-    decode: Option<Parts>,
+    decode: Option<EncodedParts>,
     /// Print a key or a value that can't be decoded as it is, with a warning, and go on
     #[arg(long, requires = "decode")]
     keep_undecodable: bool,
@@ -229,7 +229,7 @@ pub fn run(args: &ConsumeArgs) -> Result<()> {
         anyhow::Ok(Decoding::new(remote, subjects, parts, keeps, retry_timeout.clone()))
     });
     let decoding = decoding.transpose()?.map(Arc::new);
-    let printer = Printer::new(args, decoding.clone())?;
+    let printer = RecordPrinter::new(args, decoding.clone())?;
     let outcome = match &args.queue {
         Some(group) => queue::run(args, group, endpoint.as_ref(), printer, cluster, retry_timeout),
         None => session::run(args, printer, cluster, retry_timeout),

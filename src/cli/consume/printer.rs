@@ -14,7 +14,7 @@ use super::pipe::{Pipe, Piped};
 use crate::cli::output::write_failure;
 use crate::json::print::{DecodedField, put_decoded};
 use hutong_client::records::Record;
-use hutong_schema::wire::Part;
+use hutong_schema::wire::RecordPart;
 
 /// How many bytes of formatted records are collected for one write to standard output.
 const WRITE_BYTES: usize = 32 << 10;
@@ -24,7 +24,7 @@ const WRITE_BYTES: usize = 32 << 10;
 const SINGLE_RECORDS: u32 = 100;
 
 /// Standard output, with the records that are not yet written to it.
-pub struct Printer {
+pub struct RecordPrinter {
     /// Standard output without a buffer, so that written bytes have left this process.
     output: File,
     gathered: Vec<u8>,
@@ -40,16 +40,16 @@ pub struct Printer {
     singles_left: u32,
 }
 
-impl Printer {
+impl RecordPrinter {
     /// A printer with the format and the limit of records that the options give.
-    pub fn new(args: &ConsumeArgs, decoding: Option<Arc<Decoding>>) -> Result<Printer> {
+    pub fn new(args: &ConsumeArgs, decoding: Option<Arc<Decoding>>) -> Result<RecordPrinter> {
         let output = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(write_failure)?);
         let null = args.null.clone().unwrap_or_default();
         let usual = if args.runs_jobs() { "%v" } else { r"%v\n" };
         let format = args.format.clone().unwrap_or_else(|| usual.parse().expect("it is a format"));
         let counts_as_done = (args.group.is_some() || args.queue.is_some()) && !args.runs_jobs();
         let pipe = if counts_as_done { Pipe::of(&output).map_err(write_failure)? } else { None };
-        Ok(Printer {
+        Ok(RecordPrinter {
             style: Style { null, is_terminal: output.is_terminal() && !args.runs_jobs() },
             output,
             decoding,
@@ -136,7 +136,7 @@ impl Printer {
             Some(format) if !format.shows(part) => Ok(None),
             _ => decoding.decode(part, place, record),
         };
-        Ok([decode(Part::Key)?, decode(Part::Value)?])
+        Ok([decode(RecordPart::Key)?, decode(RecordPart::Value)?])
     }
 
     /// Writes out all records that were added.

@@ -15,9 +15,9 @@ use anyhow::{Error, Result};
 
 use super::decode::Undecoded;
 use super::pipe::{Pipe, Piped, READER_GRACE};
-use super::printer::Printer;
+use super::printer::RecordPrinter;
 use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
-use hutong_client::cluster::Key;
+use hutong_client::cluster::PartitionName;
 use hutong_client::group::member::Offsets;
 use hutong_client::records::Fetched;
 use hutong_protocol::model::ids::TopicId;
@@ -62,18 +62,18 @@ impl PartitionCursor {
 }
 
 /// The output, and the partitions that are printed to it.
-pub struct Progress {
-    printer: Mutex<Printer>,
+pub struct ConsumeProgress {
+    printer: Mutex<RecordPrinter>,
     pub pipe: Option<Arc<Pipe>>,
-    cursors: Mutex<BTreeMap<Key, PartitionCursor>>,
+    cursors: Mutex<BTreeMap<PartitionName, PartitionCursor>>,
     is_releasing: AtomicBool,
     has_enough: AtomicBool,
 }
 
-impl Progress {
+impl ConsumeProgress {
     /// The progress of a consumer that reads no partition yet.
-    pub fn new(printer: Printer) -> Progress {
-        Progress {
+    pub fn new(printer: RecordPrinter) -> ConsumeProgress {
+        ConsumeProgress {
             pipe: printer.pipe(),
             printer: Mutex::new(printer),
             cursors: Mutex::default(),
@@ -84,7 +84,7 @@ impl Progress {
 
     /// Locks the state of all partitions that are read. No thread does I/O while it holds this
     /// lock.
-    pub fn cursors(&self) -> MutexGuard<'_, BTreeMap<Key, PartitionCursor>> {
+    pub fn cursors(&self) -> MutexGuard<'_, BTreeMap<PartitionName, PartitionCursor>> {
         self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -106,7 +106,7 @@ impl Progress {
     }
 
     /// Stops reading all partitions, and returns them.
-    pub fn release(&self) -> BTreeMap<Key, PartitionCursor> {
+    pub fn release(&self) -> BTreeMap<PartitionName, PartitionCursor> {
         self.is_releasing.store(true, Ordering::SeqCst);
         let began = Instant::now();
         let is_late = || began.elapsed() >= READER_GRACE;
@@ -129,7 +129,7 @@ impl Progress {
     pub fn print(&self, fetched: &Fetched, topic_id: Option<TopicId>) -> Result<()> {
         let mut printer = self.printer.lock().unwrap_or_else(PoisonError::into_inner);
         let is_releasing = || self.is_releasing.load(Ordering::SeqCst);
-        let must_stop = |printer: &Printer| printer.has_enough() || is_releasing();
+        let must_stop = |printer: &RecordPrinter| printer.has_enough() || is_releasing();
         if must_stop(&printer) {
             return Ok(());
         }
@@ -141,7 +141,7 @@ impl Progress {
         };
         let stop = self.cursors().get(partition).filter(is_current).map(|cursor| cursor.stop);
         let Some(stop) = stop else { return Ok(()) };
-        let mut advance = |printer: &mut Printer, next| {
+        let mut advance = |printer: &mut RecordPrinter, next| {
             self.advance(partition, topic_id, &mut written, next, printer.take_piped())
         };
         let mut bytes_left = CONSOLE_DECOMPRESSED_BYTES_MAX;
@@ -178,7 +178,7 @@ impl Progress {
     /// if another thread has meanwhile changed that offset, or given the partition up.
     fn advance(
         &self,
-        partition: &Key,
+        partition: &PartitionName,
         topic_id: Option<TopicId>,
         written: &mut i64,
         next: i64,
@@ -200,6 +200,6 @@ impl Progress {
 }
 
 /// The offsets to commit for these partitions.
-pub fn offsets_of(cursors: &BTreeMap<Key, PartitionCursor>) -> Offsets {
+pub fn offsets_of(cursors: &BTreeMap<PartitionName, PartitionCursor>) -> Offsets {
     cursors.iter().map(|(partition, cursor)| (partition.clone(), cursor.first_unread())).collect()
 }

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result};
 
 use super::ConsumeArgs;
-use super::progress::Progress;
+use super::progress::ConsumeProgress;
 use crate::cli::complain;
 use crate::cli::limits::CONSOLE_FETCH_BYTES;
-use hutong_client::cluster::{Dialer, Key};
+use hutong_client::cluster::{Dialer, PartitionName};
 use hutong_client::connection::{Connection, check};
 use hutong_client::records::leaders::TopicIds;
 use hutong_client::records::retry::is_final;
@@ -29,17 +29,17 @@ pub enum Event {
     /// The reader has nothing more to read, so the command may be done.
     Idle,
     /// These partitions lack the offsets at which they were fetched.
-    OutOfRange(Vec<Key>),
+    OutOfRange(Vec<PartitionName>),
     /// This broker's reader has ended, so the leaders of its partitions must be found again.
     Lost(i32, Error),
     /// The command can't go on.
     Failed(Error),
 }
 
-struct Reader {
+struct BrokerReader {
     broker: i32,
     options: FetchOptions,
-    progress: Arc<Progress>,
+    progress: Arc<ConsumeProgress>,
     events: SyncSender<Event>,
 }
 
@@ -49,7 +49,7 @@ pub fn start(
     args: &ConsumeArgs,
     broker: i32,
     dialer: Dialer,
-    progress: Arc<Progress>,
+    progress: Arc<ConsumeProgress>,
     events: SyncSender<Event>,
 ) -> Result<Thread> {
     let committed_only = !args.uncommitted;
@@ -59,7 +59,7 @@ pub fn start(
         committed_only,
         is_delayed: true,
     };
-    let reader = Reader { broker, options, progress, events };
+    let reader = BrokerReader { broker, options, progress, events };
     let thread = std::thread::Builder::new().spawn(move || {
         let outcome = dialer.open().and_then(|connection| reader.run(connection));
         match outcome {
@@ -71,7 +71,7 @@ pub fn start(
     Ok(thread.context("can't start a thread")?.thread().clone())
 }
 
-impl Reader {
+impl BrokerReader {
     /// Reads until the broker or the output fails. Only the broker's error is returned.
     fn run(&self, mut connection: Connection) -> Result<()> {
         // A broker fills its response from the first partition on, so the partitions take turns at
@@ -118,7 +118,7 @@ impl Reader {
         }
     }
 
-    fn wanted(&self) -> (Vec<(Key, i64)>, TopicIds) {
+    fn wanted(&self) -> (Vec<(PartitionName, i64)>, TopicIds) {
         let cursors = self.progress.cursors();
         let own = cursors
             .iter()

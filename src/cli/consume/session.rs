@@ -13,23 +13,23 @@ use kafka_protocol::messages::TopicName;
 
 use super::ConsumeArgs;
 use super::pipe::check_reader;
-use super::printer::Printer;
-use super::progress::{PartitionCursor, Progress, offsets_of};
+use super::printer::RecordPrinter;
+use super::progress::{ConsumeProgress, PartitionCursor, offsets_of};
 use super::reader::{self, Event};
-use super::topics::Topics;
+use super::topics::ConsumedTopics;
 use crate::cli::complain;
 use crate::cli::moment::looks_like_seconds;
 use crate::cli::output::StdoutClosed;
 use crate::cli::position::Position;
-use hutong_client::cluster::{Cluster, Key};
-use hutong_client::group::member::{Member, Offsets};
+use hutong_client::cluster::{Cluster, PartitionName};
+use hutong_client::group::member::{GroupConsumer, Offsets};
 use hutong_client::records::retry::{Interrupted, RetryTimeout, TICK};
 
-struct Session<'a> {
+struct ConsumeSession<'a> {
     args: &'a ConsumeArgs,
     cluster: Cluster,
     retry_timeout: RetryTimeout,
-    topics: Topics<'a>,
+    topics: ConsumedTopics<'a>,
     /// The offsets that `--from` and `--until` stood for in each partition when the command began.
     /// Partitions that were created later have no entry, since all their records came after that
     /// moment.
@@ -38,8 +38,8 @@ struct Session<'a> {
     /// The topics that were deleted and created again, and that the consumer hasn't yet begun to
     /// read anew.
     replaced: Vec<TopicName>,
-    member: Option<Member<'a>>,
-    progress: Arc<Progress>,
+    member: Option<GroupConsumer<'a>>,
+    progress: Arc<ConsumeProgress>,
     readers: BTreeMap<i32, Thread>,
     events: SyncSender<Event>,
 }
@@ -47,18 +47,18 @@ struct Session<'a> {
 /// Reads and prints the topics. A member of a group then commits and leaves, even after an error.
 pub fn run(
     args: &ConsumeArgs,
-    printer: Printer,
+    printer: RecordPrinter,
     mut cluster: Cluster,
     retry_timeout: RetryTimeout,
 ) -> Result<()> {
-    let (topics, is_new) = Topics::wait_for(args, &mut cluster, &retry_timeout)?;
+    let (topics, is_new) = ConsumedTopics::wait_for(args, &mut cluster, &retry_timeout)?;
     for leaders in topics.found.values() {
         args.partitions.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
     }
     let (events, inbox) = sync_channel(0);
-    let mut session = Session {
-        member: args.group.as_ref().map(|group| Member::new(group, retry_timeout.clone())),
-        progress: Arc::new(Progress::new(printer)),
+    let mut session = ConsumeSession {
+        member: args.group.as_ref().map(|group| GroupConsumer::new(group, retry_timeout.clone())),
+        progress: Arc::new(ConsumeProgress::new(printer)),
         starts: Offsets::new(),
         stops: Offsets::new(),
         replaced: Vec::new(),
@@ -89,9 +89,9 @@ pub fn run(
     }
 }
 
-impl Session<'_> {
+impl ConsumeSession<'_> {
     /// The partitions that the options ask for.
-    fn chosen(&self) -> Vec<Key> {
+    fn chosen(&self) -> Vec<PartitionName> {
         let named = &self.args.partitions;
         let all = self
             .topics
@@ -105,14 +105,14 @@ impl Session<'_> {
     fn find(
         &mut self,
         position: Position,
-        partitions: &[Key],
+        partitions: &[PartitionName],
         committed_only: bool,
     ) -> Result<Offsets> {
         self.retry_timeout
             .retry(|| position.find_all(&mut self.cluster, partitions, committed_only))
     }
 
-    fn name(&self, (topic, number): &Key) -> String {
+    fn name(&self, (topic, number): &PartitionName) -> String {
         self.topics.name(topic, *number)
     }
 
@@ -141,7 +141,11 @@ impl Session<'_> {
 
     /// Moves each partition's stop offset back to the start of its first open transaction. The user
     /// is warned, since the later records of other producers are then missing too.
-    fn stop_at_open_transactions(&mut self, stop: Position, partitions: &[Key]) -> Result<()> {
+    fn stop_at_open_transactions(
+        &mut self,
+        stop: Position,
+        partitions: &[PartitionName],
+    ) -> Result<()> {
         let stable = self.find(stop, partitions, true)?;
         if let Some((partition, at)) = stable.iter().find(|(key, at)| **at < self.stops[*key]) {
             let partition = self.name(partition);
@@ -189,9 +193,9 @@ impl Session<'_> {
         }
     }
 
-    fn is_done(&self, cursors: &BTreeMap<Key, PartitionCursor>) -> bool {
-        let may_get_more =
-            cursors.len() < self.stops.len() && self.member.as_ref().is_some_and(Member::is_new);
+    fn is_done(&self, cursors: &BTreeMap<PartitionName, PartitionCursor>) -> bool {
+        let may_get_more = cursors.len() < self.stops.len()
+            && self.member.as_ref().is_some_and(GroupConsumer::is_new);
         self.args.stop().is_some()
             && cursors.values().all(PartitionCursor::is_done)
             && !may_get_more
@@ -247,7 +251,7 @@ impl Session<'_> {
         self.replaced
             .extend(self.topics.ids().into_iter().filter(is_replaced).map(|(name, _)| name));
         // A topic that matched a pattern of `--regex` earlier may have been deleted since.
-        let stays = |(topic, _): &Key| {
+        let stays = |(topic, _): &PartitionName| {
             self.topics.found.contains_key(topic) && !self.replaced.contains(topic)
         };
         self.progress.cursors().retain(|partition, _| stays(partition));
@@ -297,7 +301,7 @@ impl Session<'_> {
     }
 
     /// Starts or wakes the reader for a partition, and returns its broker.
-    fn wake_reader(&mut self, (topic, number): &Key) -> Result<i32> {
+    fn wake_reader(&mut self, (topic, number): &PartitionName) -> Result<i32> {
         let broker = self.topics.found[topic].of(*number)?;
         match self.readers.entry(broker) {
             Entry::Occupied(reader) => reader.get().unpark(),
@@ -332,11 +336,12 @@ impl Session<'_> {
 
     /// Moves partitions whose offsets are out of range to their first records. That happens when
     /// records were deleted, or when a topic without an id was created again.
-    fn move_inside(&mut self, partitions: &[Key]) -> Result<()> {
+    fn move_inside(&mut self, partitions: &[PartitionName]) -> Result<()> {
         // The topic may have been created again: some brokers report topic ids, but serve fetches
         // by name.
         self.retry_timeout.clone().retry(|| self.refresh())?;
-        let next_of = |(key, cursor): (&Key, &PartitionCursor)| (key.clone(), cursor.next);
+        let next_of =
+            |(key, cursor): (&PartitionName, &PartitionCursor)| (key.clone(), cursor.next);
         let offsets: Offsets = self.progress.cursors().iter().map(next_of).collect();
         let firsts = self.find(Position::BEGINNING, partitions, false)?;
         let ends = self.find(Position::END, partitions, false)?;

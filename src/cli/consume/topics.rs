@@ -12,7 +12,7 @@ use crate::cli::patterns::whole_names;
 use crate::cli::{complain, nearest};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
-use hutong_client::records::leaders::{Leaders, REFRESH, TopicIds};
+use hutong_client::records::leaders::{PartitionLeaders, REFRESH, TopicIds};
 use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
@@ -20,23 +20,24 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 const PAUSE: Duration = Duration::from_millis(300);
 
 /// The wanted topics that exist, with their leaders.
-pub struct Topics<'a> {
-    pub found: BTreeMap<TopicName, Leaders>,
+pub struct ConsumedTopics<'a> {
+    pub found: BTreeMap<TopicName, PartitionLeaders>,
     names: &'a [String],
     patterns: Option<RegexSet>,
     asked: Instant,
 }
 
-impl<'a> Topics<'a> {
+impl<'a> ConsumedTopics<'a> {
     /// Waits until at least one wanted topic exists. Returns the topics, and whether it had to
     /// wait.
     pub fn wait_for(
         args: &'a ConsumeArgs,
         cluster: &mut Cluster,
         retry_timeout: &RetryTimeout,
-    ) -> Result<(Topics<'a>, bool)> {
+    ) -> Result<(ConsumedTopics<'a>, bool)> {
         let (names, patterns) = (&args.topics[..], patterns(args)?);
-        let mut topics = Topics { found: BTreeMap::new(), names, patterns, asked: Instant::now() };
+        let mut topics =
+            ConsumedTopics { found: BTreeMap::new(), names, patterns, asked: Instant::now() };
         retry_timeout.retry(|| topics.refresh(cluster))?;
         let is_missing = |name: &&String| topics.found.keys().all(|found| found.as_str() != *name);
         let missing = match args.regex {
@@ -71,7 +72,7 @@ impl<'a> Topics<'a> {
                 None => !is_missing || self.found.contains_key(&name),
             };
             if is_wanted {
-                found.insert(name, Leaders::new(topic)?);
+                found.insert(name, PartitionLeaders::new(topic)?);
             }
         }
         self.found = found;

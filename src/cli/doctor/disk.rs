@@ -10,7 +10,7 @@ use anyhow::bail;
 use serde_json::json;
 
 use super::measure::{Run, Runs, measure};
-use super::paced::{self, Pace};
+use super::paced::{self, WritePace};
 use super::report::Check;
 use super::scratch::ScratchFile;
 use crate::cli::output::{human_bytes, human_count, human_duration};
@@ -32,7 +32,7 @@ pub fn checks(directory: &Path, cpu: Option<usize>) -> Vec<Check> {
 }
 
 /// Writes at this pace to a scratch file in the directory.
-pub fn paced_checks(directory: &Path, cpu: Option<usize>, pace: Pace) -> Vec<Check> {
+pub fn paced_checks(directory: &Path, cpu: Option<usize>, pace: WritePace) -> Vec<Check> {
     let time_max = TIME_MAX + 2 * pace.time;
     let measured = in_executor(directory, cpu, time_max, move |path| async move {
         paced::write(&path, pace).await.map(|paced| paced.to_checks())

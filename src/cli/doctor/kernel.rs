@@ -7,11 +7,11 @@ use serde_json::json;
 use super::report::Check;
 use crate::cli::output::{human_bytes, human_count};
 use hutong_node::config::{ByteSize, ContainerLimits, Io};
-use hutong_node::os::executor::{ON_EPOLL, RING_BYTES, Refusal, try_io_uring};
+use hutong_node::os::executor::{ON_EPOLL, RING_BYTES, UringRefusal, try_io_uring};
 use hutong_node::os::host::status_field;
 
 /// The first kernel version whose io_uring has all that the broker uses.
-const KERNEL_MIN: Version = Version::new(5, 11);
+const KERNEL_MIN: KernelVersion = KernelVersion::new(5, 11);
 
 /// The broker needs descriptors for client connections, segment files and rings.
 const OPEN_FILES_GOOD: u64 = 65_536;
@@ -22,25 +22,25 @@ const CAP_IPC_LOCK_BIT: u32 = 14;
 
 /// The first two numbers of a kernel's version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Version {
+pub struct KernelVersion {
     pub major: u32,
     pub minor: u32,
 }
 
-impl Version {
-    pub const fn new(major: u32, minor: u32) -> Version {
-        Version { major, minor }
+impl KernelVersion {
+    pub const fn new(major: u32, minor: u32) -> KernelVersion {
+        KernelVersion { major, minor }
     }
 }
 
 /// The version of the kernel that runs.
-pub fn kernel_version() -> Option<Version> {
+pub fn kernel_version() -> Option<KernelVersion> {
     parse_version(&uname().ok()?.release().to_string_lossy())
 }
 
-fn parse_version(release: &str) -> Option<Version> {
+fn parse_version(release: &str) -> Option<KernelVersion> {
     let mut numbers = release.split(|letter: char| !letter.is_ascii_digit());
-    Some(Version::new(numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+    Some(KernelVersion::new(numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 /// Checks that the kernel is new enough for io_uring.
@@ -51,7 +51,7 @@ pub fn version() -> Check {
         Err(error) => return Check::unknown(name, error),
     };
     let data = json!({ "release": release });
-    let Version { major, minor } = KERNEL_MIN;
+    let KernelVersion { major, minor } = KERNEL_MIN;
     let is_old = parse_version(&release).is_some_and(|version| version < KERNEL_MIN);
     let advice = format!("io_uring needs Linux {major}.{minor} or later");
     Check::ok(name, release).warn_if(is_old, advice).with(data)
@@ -65,7 +65,7 @@ pub fn io_uring(io: Io) -> Check {
     if io == Io::Epoll {
         return Check::ok(name, "not tried: epoll and disk threads are asked for");
     }
-    let Err(Refusal { errno, cause, cure }) = try_io_uring() else {
+    let Err(UringRefusal { errno, cause, cure }) = try_io_uring() else {
         return Check::ok(name, "works").with(json!({ "works": true }));
     };
     let check = match io {
@@ -98,8 +98,9 @@ pub fn memlock(shards: usize, io: Io) -> Check {
         Err(error) => return Check::unknown(name, error),
     };
     // Linux 5.12 to 6.13 doesn't count io_uring rings as locked memory.
-    let is_free = kernel_version()
-        .is_some_and(|version| (Version::new(5, 12)..Version::new(6, 14)).contains(&version));
+    let is_free = kernel_version().is_some_and(|version| {
+        (KernelVersion::new(5, 12)..KernelVersion::new(6, 14)).contains(&version)
+    });
     let counted = if is_free || io == Io::Epoll { 0 } else { shards as u64 };
     judge_memlock(soft, may_lock_all(), counted, io).with(json!({
         "soft_bytes": (soft != RLIM_INFINITY).then_some(soft),
@@ -164,8 +165,8 @@ mod tests {
 
     #[test]
     fn versions_are_read() {
-        assert_eq!(parse_version("6.18.44-fc-v669"), Some(Version::new(6, 18)));
-        assert_eq!(parse_version("5.15.0-91-generic"), Some(Version::new(5, 15)));
+        assert_eq!(parse_version("6.18.44-fc-v669"), Some(KernelVersion::new(6, 18)));
+        assert_eq!(parse_version("5.15.0-91-generic"), Some(KernelVersion::new(5, 15)));
         assert_eq!(parse_version("strange"), None);
     }
 

@@ -51,7 +51,7 @@ pub struct Runs {
 
 /// The operations of one kind, and how long they took.
 pub struct Run {
-    pub plan: Plan,
+    pub plan: RunPlan,
     elapsed: Duration,
     nanos: Histogram<u64>,
 }
@@ -82,7 +82,7 @@ enum Operation {
 
 /// The operations of one run, and how long it takes.
 #[derive(Clone, Copy)]
-pub struct Plan {
+pub struct RunPlan {
     operation: Operation,
     /// How many operations are in flight at the same time.
     pub in_flight: usize,
@@ -96,8 +96,12 @@ pub async fn measure(path: &Path) -> io::Result<Runs> {
     let plain = DirectFile::open(path, 0).await?;
     let durable = DirectFile::open(path, libc::O_DSYNC).await?;
     let area = fill(&plain).await?;
-    let plan =
-        |operation, in_flight, block_bytes, time| Plan { operation, in_flight, block_bytes, time };
+    let plan = |operation, in_flight, block_bytes, time| RunPlan {
+        operation,
+        in_flight,
+        block_bytes,
+        time,
+    };
     let mut dsync = Vec::new();
     for depth in WRITE_DEPTHS {
         let writes = plan(Operation::Write, depth, WRITE_BYTES, WRITE_TIME);
@@ -125,7 +129,7 @@ pub async fn fill(file: &Rc<DirectFile>) -> io::Result<u64> {
     Ok(position)
 }
 
-async fn run(file: &Rc<DirectFile>, area: u64, plan: Plan) -> io::Result<Run> {
+async fn run(file: &Rc<DirectFile>, area: u64, plan: RunPlan) -> io::Result<Run> {
     let next = Rc::new(Cell::new(0));
     let begin = Instant::now();
     let workers: Vec<_> = (0..plan.in_flight)
@@ -150,7 +154,7 @@ async fn work(
     file: Rc<DirectFile>,
     next: Rc<Cell<u64>>,
     area: u64,
-    plan: Plan,
+    plan: RunPlan,
     begin: Instant,
 ) -> io::Result<Histogram<u64>> {
     let buffer = filled(plan.block_bytes);

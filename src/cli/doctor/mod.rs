@@ -31,7 +31,7 @@ use hutong_node::data_dir::read_facts;
 use hutong_node::os::executor::{RUNTIME, choose_io, chosen_io};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_TARGET};
 use hutong_protocol::model::units::seconds;
-use paced::Pace;
+use paced::WritePace;
 use report::{Check, Level};
 
 /// Where `hutong serve` keeps its data by default.
@@ -113,7 +113,7 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<()> {
 impl DoctorArgs {
     /// The rate, size and duration of the writes that `--writes` asks for. `None` without that
     /// option.
-    fn pace(&self) -> anyhow::Result<Option<Pace>> {
+    fn pace(&self) -> anyhow::Result<Option<WritePace>> {
         let Some(per_second) = self.writes else { return Ok(None) };
         let ByteSize(bytes) = self.write_bytes;
         if bytes == 0 || !bytes.is_multiple_of(WRITE_UNIT_BYTES) || bytes > WRITE_BYTES_MAX {
@@ -122,7 +122,7 @@ impl DoctorArgs {
             return Err(UsageError(why).into());
         }
         let time = Duration::from_secs(self.seconds);
-        Ok(Some(Pace { per_second, block_bytes: bytes as usize, time }))
+        Ok(Some(WritePace { per_second, block_bytes: bytes as usize, time }))
     }
 }
 

@@ -33,7 +33,7 @@ const QUANTILES: [(&str, f64); 5] =
 
 /// The rate, the size and the duration of the writes that `hutong doctor --writes` does.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct WritePace {
     pub per_second: u32,
     pub block_bytes: usize,
     pub time: Duration,
@@ -41,7 +41,7 @@ pub struct Pace {
 
 /// The latencies of the writes that `hutong doctor --writes` has done.
 pub struct Paced {
-    pace: Pace,
+    pace: WritePace,
     elapsed: Duration,
     since_due: RefCell<Histogram<u64>>,
     since_begun: RefCell<Histogram<u64>>,
@@ -50,7 +50,7 @@ pub struct Paced {
 }
 
 /// Writes to the file at this path. It must exist, and is overwritten.
-pub async fn write(path: &Path, pace: Pace) -> io::Result<Paced> {
+pub async fn write(path: &Path, pace: WritePace) -> io::Result<Paced> {
     let area = fill(&DirectFile::open(path, 0).await?).await?;
     let blocks = (area / pace.block_bytes as u64).max(1);
     let file = DirectFile::open(path, libc::O_DSYNC).await?;
@@ -114,7 +114,7 @@ impl Paced {
     /// The results of the paced writes: the latency of the disk alone, the latency including this
     /// thread's delay, and a warning if the rate wasn't reached.
     pub fn to_checks(&self) -> Vec<Check> {
-        let Pace { per_second, block_bytes, .. } = self.pace;
+        let WritePace { per_second, block_bytes, .. } = self.pace;
         let wanted = format!(
             "{} writes/s of {}",
             human_count(per_second.into()),

@@ -14,7 +14,7 @@ use nix::sys::statvfs::statvfs;
 use serde_json::json;
 
 use super::device::check as device_check;
-use super::kernel::{Version, kernel_version};
+use super::kernel::{KernelVersion, kernel_version};
 use super::report::{Check, Level};
 use super::scratch::ScratchFile;
 use crate::cli::output::human_bytes;
@@ -50,7 +50,7 @@ fn reserving(directory: &Path) -> Check {
     }
 }
 
-fn judge_filesystem(mount: &Mount, kernel: Option<Version>) -> Check {
+fn judge_filesystem(mount: &Mount, kernel: Option<KernelVersion>) -> Check {
     let name = "disk.filesystem";
     let value = format!("{} on {} ({})", mount.kind, mount.point.display(), mount.options);
     let check = match filesystem_advice(&mount.kind, kernel) {
@@ -66,7 +66,7 @@ fn judge_filesystem(mount: &Mount, kernel: Option<Version>) -> Check {
     }))
 }
 
-fn filesystem_advice(kind: &str, kernel: Option<Version>) -> (Level, &'static str) {
+fn filesystem_advice(kind: &str, kernel: Option<KernelVersion>) -> (Level, &'static str) {
     if let Some(weakness) = weakness(kind) {
         let is_memory = matches!(kind, "tmpfs" | "ramfs");
         return (if is_memory { Level::Bad } else { Level::Warn }, weakness);
@@ -219,7 +219,7 @@ fn alignment(file: &File) -> Option<DirectAlignment> {
 mod tests {
     use super::*;
 
-    fn filesystem(kind: &str, kernel: Version) -> Level {
+    fn filesystem(kind: &str, kernel: KernelVersion) -> Level {
         let mount = Mount {
             kind: kind.to_owned(),
             source: "/dev/sda".to_owned(),
@@ -231,13 +231,13 @@ mod tests {
 
     #[test]
     fn file_systems_are_judged() {
-        assert_eq!(filesystem("ext4", Version::new(6, 8)), Level::Ok);
-        assert_eq!(filesystem("xfs", Version::new(5, 15)), Level::Ok);
-        assert_eq!(filesystem("xfs", Version::new(6, 18)), Level::Warn);
-        assert_eq!(filesystem("xfs", Version::new(7, 0)), Level::Ok);
-        assert_eq!(filesystem("tmpfs", Version::new(6, 8)), Level::Bad);
-        assert_eq!(filesystem("nfs4", Version::new(6, 8)), Level::Warn);
-        assert_eq!(filesystem("btrfs", Version::new(6, 8)), Level::Warn);
+        assert_eq!(filesystem("ext4", KernelVersion::new(6, 8)), Level::Ok);
+        assert_eq!(filesystem("xfs", KernelVersion::new(5, 15)), Level::Ok);
+        assert_eq!(filesystem("xfs", KernelVersion::new(6, 18)), Level::Warn);
+        assert_eq!(filesystem("xfs", KernelVersion::new(7, 0)), Level::Ok);
+        assert_eq!(filesystem("tmpfs", KernelVersion::new(6, 8)), Level::Bad);
+        assert_eq!(filesystem("nfs4", KernelVersion::new(6, 8)), Level::Warn);
+        assert_eq!(filesystem("btrfs", KernelVersion::new(6, 8)), Level::Warn);
     }
 
     #[test]

@@ -20,7 +20,7 @@ use hutong_protocol::model::text::printable;
                   hutong group delete billing\n  \
                   hutong group delete billing audit --if-exists"
 )]
-pub struct DeleteArgs {
+pub struct GroupDeleteArgs {
     /// The groups' ids
     #[arg(required = true, value_name = "GROUP")]
     pub groups: Vec<String>,
@@ -30,7 +30,7 @@ pub struct DeleteArgs {
 }
 
 /// Deletes each group that can be deleted. Fails if one couldn't be.
-pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> anyhow::Result<()> {
+pub fn run(cluster: &mut Cluster, args: &GroupDeleteArgs) -> anyhow::Result<()> {
     let mut failures = Vec::new();
     for id in &args.groups {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(id)]);

@@ -11,7 +11,7 @@ use super::list::field;
 use crate::cli::output::{Column, columns, or_dash, plural, print_each};
 use crate::cli::settings;
 use hutong_client::cluster::Cluster;
-use hutong_client::group::consumer_group::{ConsumerGroup, Member, group};
+use hutong_client::group::consumer_group::{ConsumerGroup, MemberDescription, group};
 use hutong_client::group::coordinator::{Committed, Subject, committed};
 use hutong_client::group::reset::topic_names;
 use hutong_client::group::settings::settings;
@@ -41,7 +41,7 @@ use hutong_protocol::model::text::printable;
                   hutong group describe billing\n  \
                   hutong group describe billing --json | jq '[.[].partitions[].lag] | add'"
 )]
-pub struct DescribeArgs {
+pub struct GroupDescribeArgs {
     /// The groups' ids
     #[arg(required = true, value_name = "GROUP")]
     pub groups: Vec<String>,
@@ -51,7 +51,7 @@ pub struct DescribeArgs {
 }
 
 /// A group and everything that is shown of it.
-pub struct Told {
+pub struct GroupDescription {
     coordinator: i32,
     group: ConsumerGroup,
     committed: Committed,
@@ -68,7 +68,7 @@ pub struct Told {
 
 /// Shows the groups in the order in which they were asked for. Fails at the end if one of them
 /// couldn't be described.
-pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
+pub fn run(cluster: &mut Cluster, args: &GroupDescribeArgs) -> anyhow::Result<()> {
     let told = args.groups.iter().map(|id| {
         let told = tell(cluster, id).and_then(|told| Ok((told, settings(cluster, id)?)));
         told.with_context(|| format!("can't describe group {}", printable(id)))
@@ -86,11 +86,11 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
 }
 
 /// Asks for a group's members and offsets, and for the ends of its partitions.
-pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
+pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<GroupDescription> {
     let coordinator = Subject::Group(id).coordinator(cluster)?;
     let group = group(cluster, id)?;
     if group.kind == SHARE {
-        return Ok(Told {
+        return Ok(GroupDescription {
             coordinator,
             group,
             committed: Committed::new(),
@@ -106,11 +106,19 @@ pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<Told> {
     let ends = offsets(cluster, &topics);
     let held_at = held_back(cluster, &topics, &ends);
     let holders = holders(cluster, held_at.keys());
-    Ok(Told { coordinator, group, committed, ends, held_at, holders, queues: Queues::new() })
+    Ok(GroupDescription {
+        coordinator,
+        group,
+        committed,
+        ends,
+        held_at,
+        holders,
+        queues: Queues::new(),
+    })
 }
 
 /// A partition that has a committed offset, or that a member reads.
-struct Row<'a> {
+struct PartitionRow<'a> {
     topic: &'a TopicName,
     partition: i32,
     committed: Option<i64>,
@@ -122,7 +130,7 @@ struct Row<'a> {
     member: Option<&'a str>,
 }
 
-impl Row<'_> {
+impl PartitionRow<'_> {
     /// Whether the group has read up to an open transaction, and no further.
     fn is_held(&self) -> bool {
         self.held_at.is_some() && self.first_unread == self.held_at
@@ -133,7 +141,7 @@ impl Row<'_> {
     }
 }
 
-fn rows(told: &Told) -> Vec<Row<'_>> {
+fn rows(told: &GroupDescription) -> Vec<PartitionRow<'_>> {
     let owners = told.group.owners();
     // The partitions are taken from the group's description, `told`, and not from the local map
     // `owners`, since the returned rows borrow their topic names.
@@ -150,7 +158,7 @@ fn rows(told: &Told) -> Vec<Row<'_>> {
         let held_at = told.held_at.get(key).copied();
         let (topic, partition) = key;
         let member = owners.get(key).map(|member| member.id.as_str());
-        Row {
+        PartitionRow {
             topic,
             partition: *partition,
             committed,
@@ -165,7 +173,7 @@ fn rows(told: &Told) -> Vec<Row<'_>> {
     rows.collect()
 }
 
-fn to_text(told: &Told) -> String {
+fn to_text(told: &GroupDescription) -> String {
     let group = &told.group;
     let rows = rows(told);
     // A sum that lacks a partition would look like progress.
@@ -173,8 +181,9 @@ fn to_text(told: &Told) -> String {
         true => sum(told.queues.values()).map(|state| state.lag),
         false => rows.iter().map(|row| row.lag).sum::<Option<i64>>(),
     };
-    let is_silent =
-        |row: &&Row<'_>| row.member.is_some() && row.committed.is_none() && row.latest != Some(0);
+    let is_silent = |row: &&PartitionRow<'_>| {
+        row.member.is_some() && row.committed.is_none() && row.latest != Some(0)
+    };
     let silent = match rows.iter().filter(is_silent).count() {
         0 => String::new(),
         count => format!(", {} never committed", plural(count, "partition")),
@@ -192,7 +201,7 @@ fn to_text(told: &Told) -> String {
         told.coordinator,
         or_dash(lag),
     );
-    let members: &[Column<Member>] = &[
+    let members: &[Column<MemberDescription>] = &[
         ("MEMBER", |member| printable(&member.id)),
         ("INSTANCE", |member| field(member.instance.as_deref().unwrap_or_default())),
         ("CLIENT", |member| field(&member.client)),
@@ -200,7 +209,7 @@ fn to_text(told: &Told) -> String {
         ("PROTOCOL", |member| member.kind.to_owned()),
         ("PARTITIONS", |member| member.partitions.len().to_string()),
     ];
-    let partitions: &[Column<Row<'_>>] = &[
+    let partitions: &[Column<PartitionRow<'_>>] = &[
         ("TOPIC", |row| printable(row.topic)),
         ("PARTITION", |row| row.partition.to_string()),
         ("COMMITTED", |row| or_dash(row.committed)),
@@ -218,7 +227,7 @@ fn to_text(told: &Told) -> String {
 }
 
 /// A line for each partition in which the group may wait for a transaction.
-fn open_transactions(rows: &[Row<'_>]) -> String {
+fn open_transactions(rows: &[PartitionRow<'_>]) -> String {
     let lines = rows.iter().filter_map(|row| {
         let at = row.held_at?;
         let topic = printable(row.topic);
@@ -230,7 +239,7 @@ fn open_transactions(rows: &[Row<'_>]) -> String {
 }
 
 /// A group as `--json` shows it.
-pub fn to_json(told: &Told) -> Value {
+pub fn to_json(told: &GroupDescription) -> Value {
     let group = &told.group;
     let members = group.members.iter().map(|member| {
         json!({
@@ -278,7 +287,7 @@ mod tests {
 
     #[test]
     fn what_is_behind_counts_from_what_is_committed() {
-        let member = Member {
+        let member = MemberDescription {
             id: "m".into(),
             instance: None,
             client: "c".into(),
@@ -298,7 +307,7 @@ mod tests {
         };
         let ends = |latest| Ok(Ends { earliest: 5, latest, records_end: latest });
         let ends = (0..4).map(|number| ((topic("t"), number), ends(10 * i64::from(number) + 10)));
-        let mut told = Told {
+        let mut told = GroupDescription {
             coordinator: 0,
             group,
             committed: Committed::new(),

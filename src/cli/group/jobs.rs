@@ -14,7 +14,7 @@ use hutong_client::group::reset::topic_names;
 use hutong_client::group::settings::settings;
 use hutong_client::queue::describe::{queues_and_letters, share_group, sum};
 use hutong_client::queue::job_words::{next_try, state_name};
-use hutong_client::queue::jobs::{Choice, Jobs, jobs};
+use hutong_client::queue::jobs::{JobChoice, Jobs, jobs};
 use hutong_client::queue::letters::{Page, Unsent, unsent};
 use hutong_client::records::{Record, now_ms};
 use hutong_client::settings::Described;
@@ -91,7 +91,7 @@ impl Preview {
 }
 
 /// All that is shown of a queue.
-struct Told {
+struct QueueDescription {
     unfinished: Option<i64>,
     jobs: Jobs<Preview>,
     letters: Unsent<Preview>,
@@ -117,7 +117,7 @@ pub fn run(cluster: &mut Cluster, args: &JobsArgs) -> Result<()> {
         "the share group reads no such partition: 'hutong group describe' names its partitions"
     );
     let topics = cluster.metadata(Some(&topic_names(queues.keys())))?.topics;
-    let choice = Choice { group, from: args.from, count, until: Instant::now() + READ_TIME };
+    let choice = JobChoice { group, from: args.from, count, until: Instant::now() + READ_TIME };
     let jobs = jobs(cluster, choice, &queues, &topics, Preview::of)?;
     let names = Vec::from_iter(places.topics.iter().map(|topic| topic.name.clone()));
     let topics = cluster.metadata(Some(&names))?.topics;
@@ -125,7 +125,7 @@ pub fn run(cluster: &mut Cluster, args: &JobsArgs) -> Result<()> {
     let letters = unsent(cluster, &page, &places, &topics, Preview::of)?;
     let settings = if places.has_settings { settings(cluster, group)? } else { None };
     let unfinished = sum(queues.values()).map(|state| state.lag);
-    let told = Told { unfinished, jobs, letters, settings };
+    let told = QueueDescription { unfinished, jobs, letters, settings };
     match args.json {
         true => print_json(&to_json(group, &told))?,
         false => print(&to_text(&printable(group), &told))?,
@@ -138,7 +138,10 @@ pub fn run(cluster: &mut Cluster, args: &JobsArgs) -> Result<()> {
     Ok(())
 }
 
-fn to_text(group: &str, Told { unfinished, jobs, letters, settings: set }: &Told) -> String {
+fn to_text(
+    group: &str,
+    QueueDescription { unfinished, jobs, letters, settings: set }: &QueueDescription,
+) -> String {
     let count = (!letters.hides_some).then_some(letters.count);
     let mut text = format!(
         "{group}  unfinished jobs {}  dead letters {}\n",
@@ -183,7 +186,10 @@ fn to_text(group: &str, Told { unfinished, jobs, letters, settings: set }: &Told
     text + &settings::to_text(set.as_deref().unwrap_or_default())
 }
 
-fn to_json(group: &str, Told { unfinished, jobs, letters, settings: set }: &Told) -> Value {
+fn to_json(
+    group: &str,
+    QueueDescription { unfinished, jobs, letters, settings: set }: &QueueDescription,
+) -> Value {
     let listed = jobs.first.iter().map(|job| {
         json!({
             "topic": job.key.0.as_str(),

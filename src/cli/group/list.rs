@@ -11,7 +11,7 @@ use hutong_client::cluster::Cluster;
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::group::standing::{Standing, standings};
 use hutong_client::queue::describe::{SHARE, sum};
-use hutong_client::queue::letters::{self, Count};
+use hutong_client::queue::letters::{self, LetterCount};
 use hutong_client::topic::offsets::offsets;
 use hutong_protocol::model::text::printable;
 
@@ -29,7 +29,7 @@ use hutong_protocol::model::text::printable;
                   hutong group list\n  \
                   hutong group list --state empty --json"
 )]
-pub struct ListArgs {
+pub struct GroupListArgs {
     /// Only groups in this state: Empty, PreparingRebalance, CompletingRebalance, Assigning,
     /// Reconciling or Stable
     #[arg(long, value_name = "STATE", value_parser = state)]
@@ -72,7 +72,7 @@ pub fn one_of(words: &[&str], text: &str) -> Result<String, String> {
 }
 
 /// Lists the groups in the order of their ids.
-pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
+pub fn run(cluster: &mut Cluster, args: &GroupListArgs) -> anyhow::Result<()> {
     let listed = groups_of_all(cluster, Filter { states: &args.state, kinds: &args.kind })?;
     let groups = standings(cluster, listed, |_| true);
     let lags = lags(cluster, &groups)?;
@@ -129,7 +129,7 @@ struct Lag {
     /// The age of the oldest record that the group has yet to read.
     behind: Option<Duration>,
     /// The dead letters of a share group that weren't sent back.
-    letters: Option<Count>,
+    letters: Option<LetterCount>,
 }
 
 fn lags(cluster: &mut Cluster, groups: &[Standing]) -> anyhow::Result<Vec<Lag>> {

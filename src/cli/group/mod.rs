@@ -43,13 +43,13 @@ pub struct GroupArgs {
 
 #[derive(Debug, Subcommand)]
 enum GroupCommand {
-    List(list::ListArgs),
-    Describe(describe::DescribeArgs),
+    List(list::GroupListArgs),
+    Describe(describe::GroupDescribeArgs),
     Jobs(jobs::JobsArgs),
     Alter(alter::AlterArgs),
     ResetOffsets(reset::ResetArgs),
     ResendDead(resend::ResendArgs),
-    Delete(delete::DeleteArgs),
+    Delete(delete::GroupDeleteArgs),
 }
 
 /// Runs one of the group commands.

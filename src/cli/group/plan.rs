@@ -29,7 +29,7 @@ const OFFSET_NAMES: &[&str] = &["offset", "newoffset"];
 const OTHERS_NAMED_MAX: usize = 8;
 
 /// A partition, and the offset that a CSV file of a group's offsets sets for it.
-pub type Line = ((TopicName, i32), i64);
+pub type CsvLine = ((TopicName, i32), i64);
 
 /// A line in a CSV file of offsets that is skipped, because it is for another consumer group.
 struct SkippedLine {
@@ -38,12 +38,12 @@ struct SkippedLine {
 }
 
 /// A line of a file that sets an offset.
-struct Row {
+struct OffsetRow {
     number: usize,
     /// The line as messages show it.
     shown: String,
     group: Option<String>,
-    offset: Line,
+    offset: CsvLine,
 }
 
 /// The index of each column in a line.
@@ -59,7 +59,7 @@ struct Columns {
 ///
 /// # Errors
 /// A message with the file's name, and with the line's number if a line is wrong.
-pub fn from_file(path: &Path, group: &str) -> anyhow::Result<Vec<Line>> {
+pub fn from_file(path: &Path, group: &str) -> anyhow::Result<Vec<CsvLine>> {
     let file = input_file::name(path);
     let bytes = input_file::read(path, u64::MAX)
         .map_err(|error| UsageError(format!("can't read {file}: {error}")))?;
@@ -89,11 +89,11 @@ fn offsets_of(
     group: &str,
     text: &str,
     skipped: &mut Vec<SkippedLine>,
-) -> Result<Vec<Line>, String> {
+) -> Result<Vec<CsvLine>, String> {
     let mut found = Vec::new();
     let mut seen = BTreeSet::new();
     let mut others = BTreeSet::new();
-    for Row { number, shown, group: of, offset } in rows_of(text)? {
+    for OffsetRow { number, shown, group: of, offset } in rows_of(text)? {
         if let Some(other) = of.as_deref().filter(|of| *of != group) {
             if other.eq_ignore_ascii_case(group) {
                 let (other, group) = (printable(other), printable(group));
@@ -127,7 +127,7 @@ fn offsets_of(
 
 /// The lines of a text that set offsets. Lines above a heading are skipped, if they are too short
 /// for that: a title, or the `sep=;` of some spreadsheets.
-fn rows_of(text: &str) -> Result<Vec<Row>, String> {
+fn rows_of(text: &str) -> Result<Vec<OffsetRow>, String> {
     let lines = Vec::from_iter(text.lines());
     for (at, line) in lines.iter().enumerate() {
         let fields = fields_of(line);
@@ -163,7 +163,7 @@ fn rows_of(text: &str) -> Result<Vec<Row>, String> {
 }
 
 /// The rows below a heading, which is the first of `lines` and has the number `first`.
-fn rows_below(first: usize, lines: &[&str]) -> Result<Vec<Row>, String> {
+fn rows_below(first: usize, lines: &[&str]) -> Result<Vec<OffsetRow>, String> {
     let (heading, separator) = (fields_of(lines[0]), separator_of(lines[0]));
     let columns = Columns::named_in(&heading).map_err(|why| format!(", line {first}: {why}"))?;
     let width = split(lines[0], separator).len();
@@ -245,7 +245,7 @@ impl Columns {
     }
 
     /// Reads a line's cells, or says which of them is wrong.
-    fn row(self, number: usize, shown: &str, cells: &[String]) -> Result<Row, String> {
+    fn row(self, number: usize, shown: &str, cells: &[String]) -> Result<OffsetRow, String> {
         let cell = |at: usize, name: &str| {
             cells.get(at).filter(|cell| !cell.is_empty()).ok_or(format!("has no {name}"))
         };
@@ -256,7 +256,12 @@ impl Columns {
         let partition = partition.filter(|number: &i32| *number >= 0).ok_or(no_number("partition"));
         let offset = cell(self.offset, "offset")?.parse().ok();
         let offset = offset.filter(|offset: &i64| *offset >= 0).ok_or(no_number("offset"));
-        Ok(Row { number, shown: shown.to_owned(), group, offset: ((name, partition?), offset?) })
+        Ok(OffsetRow {
+            number,
+            shown: shown.to_owned(),
+            group,
+            offset: ((name, partition?), offset?),
+        })
     }
 }
 

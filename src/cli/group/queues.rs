@@ -6,14 +6,14 @@ use kafka_protocol::messages::TopicName;
 use serde_json::{Value, json};
 
 use crate::cli::output::{Column, columns, human_age, or_dash};
-use hutong_client::queue::describe::{Queue, Queues};
+use hutong_client::queue::describe::{DescribedQueue, Queues};
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::model::text::printable;
 
 /// A table with a row for each partition of a share group, followed by its problems. It is empty if
 /// the group has no queues.
 pub fn to_text(queues: &Queues) -> String {
-    let all: &[Column<(&(TopicName, i32), &Queue)>] = &[
+    let all: &[Column<(&(TopicName, i32), &DescribedQueue)>] = &[
         ("TOPIC", |((topic, _), _)| printable(topic)),
         ("PARTITION", |((_, partition), _)| partition.to_string()),
         ("START", |(_, queue)| or_dash(queue.start)),
@@ -53,7 +53,7 @@ fn problems(state: QueueState) -> impl Iterator<Item = String> {
 
 /// A JSON object for each partition of a share group.
 pub fn to_json(queues: &Queues) -> impl Iterator<Item = Value> {
-    queues.iter().map(|((topic, partition), Queue { start, state, .. })| {
+    queues.iter().map(|((topic, partition), DescribedQueue { start, state, .. })| {
         json!({
             "topic": topic.as_str(),
             "partition": partition,

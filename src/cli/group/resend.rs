@@ -12,7 +12,7 @@ use crate::cli::retry::RetryArgs;
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::queue::describe::{queues, share_group};
-use hutong_client::queue::resend::{LetterPosition, Outcome, Resender, Which};
+use hutong_client::queue::resend::{LetterPosition, ResendOutcome, Resender, Which};
 use hutong_client::settings::{Of, describe, value_of};
 use hutong_protocol::model::letters::{AND_MORE, TOPICS};
 use hutong_protocol::model::text::printable;
@@ -76,7 +76,7 @@ pub fn run(cluster: &mut Cluster, args: &ResendArgs) -> Result<()> {
         }
         resender.resend_from(letters, args.only.map_or(Which::All, Which::Forced))
     });
-    let Outcome { passed_over, gone, .. } = resender.outcome;
+    let ResendOutcome { passed_over, gone, .. } = resender.outcome;
     let sent = plural(resender.outcome.sent, "dead letter");
     ended.with_context(|| format!("stopped with {sent} of share group {group} sent back"))?;
     ensure!(

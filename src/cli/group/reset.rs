@@ -8,16 +8,16 @@ use clap::Args;
 use serde_json::json;
 
 use super::plan::from_file;
-use super::target::Partitions;
+use super::target::PartitionsArg;
 use crate::cli::moment::Moment;
 use crate::cli::output::{or_dash, plural, print, print_json, table};
 use crate::cli::{complain, nearest};
-use hutong_client::cluster::{Cluster, Key};
+use hutong_client::cluster::{Cluster, PartitionName};
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::explained;
 use hutong_client::group::consumer_group::{find, group};
 use hutong_client::group::coordinator::Committed;
-use hutong_client::group::reset::{Reset, Target};
+use hutong_client::group::reset::{Reset, ResetTarget};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ pub struct ResetArgs {
     pub group: String,
     /// A topic, or some of its partitions
     #[arg(long, value_name = "TOPIC[:PARTITION,...]")]
-    topic: Vec<Partitions>,
+    topic: Vec<PartitionsArg>,
     /// All topics that the group has committed offsets of
     #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
@@ -90,10 +90,10 @@ struct To {
 pub fn run(cluster: &mut Cluster, args: &ResetArgs) -> anyhow::Result<()> {
     let to = &args.to;
     let target = match (&to.from_file, to.to_time, to.shift_by) {
-        (Some(path), ..) => Target::Each(from_file(path, &args.group)?.into_iter().collect()),
-        (_, Some(Moment(ms)), _) => Target::Time(ms),
-        (.., Some(shift)) => Target::Shift(shift),
-        _ => Target::Offset(to.to_offset.unwrap_or(if to.to_latest { i64::MAX } else { 0 })),
+        (Some(path), ..) => ResetTarget::Each(from_file(path, &args.group)?.into_iter().collect()),
+        (_, Some(Moment(ms)), _) => ResetTarget::Time(ms),
+        (.., Some(shift)) => ResetTarget::Shift(shift),
+        _ => ResetTarget::Offset(to.to_offset.unwrap_or(if to.to_latest { i64::MAX } else { 0 })),
     };
     let reset = Reset::new(cluster, &args.group, args.queue)?;
     let committed = &reset.old;
@@ -124,9 +124,9 @@ fn chosen(
     cluster: &mut Cluster,
     args: &ResetArgs,
     committed: &Committed,
-    target: &Target,
-) -> anyhow::Result<BTreeSet<Key>> {
-    if let Target::Each(offsets) = target {
+    target: &ResetTarget,
+) -> anyhow::Result<BTreeSet<PartitionName>> {
+    if let ResetTarget::Each(offsets) = target {
         return Ok(offsets.keys().cloned().collect());
     }
     if args.all_topics {
@@ -164,7 +164,11 @@ fn chosen(
     Ok(chosen)
 }
 
-fn report_json(args: &ResetArgs, old: &Committed, new: &BTreeMap<Key, i64>) -> anyhow::Result<()> {
+fn report_json(
+    args: &ResetArgs,
+    old: &Committed,
+    new: &BTreeMap<PartitionName, i64>,
+) -> anyhow::Result<()> {
     let objects = new.iter().map(|(key, offset)| {
         let (topic, partition) = key;
         json!({
@@ -178,7 +182,7 @@ fn report_json(args: &ResetArgs, old: &Committed, new: &BTreeMap<Key, i64>) -> a
 fn report(
     args: &ResetArgs,
     old: &Committed,
-    new: &BTreeMap<Key, i64>,
+    new: &BTreeMap<PartitionName, i64>,
     has_members: bool,
 ) -> anyhow::Result<()> {
     let rows = new.iter().map(|(key, offset)| {

@@ -2,16 +2,16 @@
 
 /// A topic with all or some of its partitions, such as `orders` or `orders:0,3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Partitions {
+pub struct PartitionsArg {
     pub topic: String,
     /// The partitions' numbers. If it is empty, all partitions are meant.
     pub numbers: Vec<i32>,
 }
 
-impl std::str::FromStr for Partitions {
+impl std::str::FromStr for PartitionsArg {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Partitions, String> {
+    fn from_str(text: &str) -> Result<PartitionsArg, String> {
         let (topic, numbers) = text.split_once(':').unwrap_or((text, ""));
         let wrong = || format!("'{text}' is not of the form TOPIC or TOPIC:PARTITION,PARTITION");
         if topic.is_empty() || (text.contains(':') && numbers.is_empty()) {
@@ -20,7 +20,7 @@ impl std::str::FromStr for Partitions {
         let numbers = numbers.split(',').filter(|number| !number.is_empty());
         let numbers = numbers.map(|number| number.parse().ok().filter(|number: &i32| *number >= 0));
         let numbers = numbers.collect::<Option<_>>().ok_or_else(wrong)?;
-        Ok(Partitions { topic: topic.to_owned(), numbers })
+        Ok(PartitionsArg { topic: topic.to_owned(), numbers })
     }
 }
 
@@ -31,7 +31,7 @@ mod tests {
     #[test]
     fn partitions_are_read() {
         let read =
-            |text: &str| text.parse::<Partitions>().map(|parsed| (parsed.topic, parsed.numbers));
+            |text: &str| text.parse::<PartitionsArg>().map(|parsed| (parsed.topic, parsed.numbers));
         assert_eq!(read("orders"), Ok(("orders".to_owned(), vec![])));
         assert_eq!(read("orders:0,3"), Ok(("orders".to_owned(), vec![0, 3])));
         for wrong in ["", ":1", "a:", "a:x", "a:-1"] {

@@ -15,12 +15,12 @@ use hutong_protocol::model::ids::{DenseId, PartitionKey};
 
 /// A number of batches, and of the records in them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Count {
+struct BatchCount {
     batches: u64,
     records: u64,
 }
 
-impl Count {
+impl BatchCount {
     fn add(&mut self, batches: &[u8]) {
         for (_, batch) in record_batch::batches(batches) {
             self.batches += 1;
@@ -38,7 +38,7 @@ pub struct Blocks {
     damaged: u64,
     /// The live batches and records. Those that are deleted, or that a newer file has replaced, are
     /// left out.
-    needed: Count,
+    needed: BatchCount,
     missing: Vec<Value>,
     /// The first problem that was found in the dense files.
     pub bad: Option<BadPlace>,
@@ -90,7 +90,7 @@ impl Blocks {
         let needed: Vec<&Block> = settled.manifest.parts_of(key, &block).collect();
         let first = block.first.0;
         let last = block.next.0 - 1;
-        let mut held = None::<Count>;
+        let mut held = None::<BatchCount>;
         match extent {
             Ok(extent) => {
                 held.get_or_insert_default().add(&extent[block.batches(&extent)]);
@@ -179,11 +179,13 @@ fn check(block: &Block, extent: &[u8]) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hutong_protocol::kafka::record_batch::{Producer, build_batch, set_base_offset_and_epoch};
+    use hutong_protocol::kafka::record_batch::{
+        BatchProducer, build_batch, set_base_offset_and_epoch,
+    };
     use hutong_protocol::model::position::Offset;
 
     fn batch(offset: i64, timestamp: i64) -> Vec<u8> {
-        let mut batch = build_batch(&[(None, &b"value"[..]); 2], timestamp, Producer::NONE);
+        let mut batch = build_batch(&[(None, &b"value"[..]); 2], timestamp, BatchProducer::NONE);
         set_base_offset_and_epoch(&mut batch, offset, 0);
         batch
     }

@@ -17,12 +17,12 @@ pub struct SegmentContents {
     pub bytes: u64,
     pub first_index: Option<LogIndex>,
     pub last_index: Option<LogIndex>,
-    pub shares: BTreeMap<PartitionKey, Share>,
+    pub shares: BTreeMap<PartitionKey, PartitionContents>,
 }
 
 /// The record batches of one partition, in one segment or in all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Share {
+pub struct PartitionContents {
     pub bytes: u64,
     /// The size of the live batches: those from which a consumer may still request a record, and
     /// that haven't moved to a dense file.
@@ -55,9 +55,9 @@ impl Contents {
     }
 
     /// The bytes of a partition's batches in all segments together.
-    pub fn share(&self, key: PartitionKey) -> Share {
+    pub fn share(&self, key: PartitionKey) -> PartitionContents {
         let shares = self.segments.values().filter_map(|segment| segment.shares.get(&key));
-        shares.fold(Share::default(), |all, share| Share {
+        shares.fold(PartitionContents::default(), |all, share| PartitionContents {
             bytes: all.bytes + share.bytes,
             needed: all.needed + share.needed,
         })

@@ -6,7 +6,7 @@ use super::fields::{list, words};
 use super::inspect::topic_partition;
 use super::transactions::{markers_to_json, markers_to_text, records_to_json, records_to_text};
 use crate::cli::output::{human_bytes, table};
-use hutong_core::coordinator::Record;
+use hutong_core::coordinator::GroupRecord;
 use hutong_core::journal::format::{Entry, Run, RunKind};
 use hutong_core::metadata::{Catalog, Command, MoveChange};
 use hutong_core::queues;
@@ -83,7 +83,7 @@ fn members_to_json(mut data: &[u8]) -> Value {
 }
 
 fn coordinator_records(data: &[u8]) -> Vec<Value> {
-    let told = Record::decode_all(data).map(|record| match record {
+    let told = GroupRecord::decode_all(data).map(|record| match record {
         Ok(record) => json!({ "group": record.group(), "record": record.name() }),
         Err(error) => json!({ "unreadable": error.to_string() }),
     });
@@ -91,12 +91,16 @@ fn coordinator_records(data: &[u8]) -> Vec<Value> {
 }
 
 fn queue_records(data: &[u8]) -> Vec<Value> {
-    let records = queues::Record::decode_all(data).flatten().map(|record| {
+    let records = queues::QueueRecord::decode_all(data).flatten().map(|record| {
         let (id, what) = match record {
-            queues::Record::Begin { id, offset, .. } => (id, format!("begins at offset {offset}")),
-            queues::Record::Copied(id, _) => (id, "is copied by a mirror".to_owned()),
-            queues::Record::Drop(id) => (id, "is deleted".to_owned()),
-            queues::Record::Change(id, edits) => (id, format!("changes in {} places", edits.len())),
+            queues::QueueRecord::Begin { id, offset, .. } => {
+                (id, format!("begins at offset {offset}"))
+            }
+            queues::QueueRecord::Copied(id, _) => (id, "is copied by a mirror".to_owned()),
+            queues::QueueRecord::Drop(id) => (id, "is deleted".to_owned()),
+            queues::QueueRecord::Change(id, edits) => {
+                (id, format!("changes in {} places", edits.len()))
+            }
         };
         json!({ "subscription": id.subscription, "partition_key": id.partition.0, "record": what })
     });

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::super::FoundBad;
 use super::blocks::Blocks;
-use super::contents::{Contents, Share, kept_from};
+use super::contents::{Contents, PartitionContents, kept_from};
 use super::settled::Settled;
 use super::stopped::{CheckpointFacts, GroupState, Stopped};
 use super::walk::{BadPlace, walk};
@@ -182,7 +182,7 @@ fn segments(state: &GroupState, contents: &Contents, catalog: &Catalog) -> Vec<V
     let empty = Default::default();
     let described = state.files.segments.iter().map(|segment| {
         let held = contents.segments.get(&segment.0).unwrap_or(&empty);
-        let mut topics = BTreeMap::<String, Share>::new();
+        let mut topics = BTreeMap::<String, PartitionContents>::new();
         for (key, share) in &held.shares {
             let (name, _) = topic_partition(catalog, *key);
             let topic = topics.entry(name).or_default();

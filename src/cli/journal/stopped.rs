@@ -36,7 +36,7 @@ pub struct GroupState {
     /// checkpoint yet.
     pub checkpoint: Option<Result<CheckpointFacts, String>>,
     pub partitions: Partitions,
-    pub packs: packs::Store,
+    pub packs: packs::PackStore,
     /// Where the journal ends, or why the node wouldn't start with it.
     pub recovered: Result<Recovered, String>,
     /// The journal data that the node once had and has lost, if any.
@@ -50,7 +50,7 @@ pub struct GroupState {
 struct JournalContents {
     catalog: Option<Catalog>,
     partitions: Partitions,
-    packs: packs::Store,
+    packs: packs::PackStore,
     entries: VecDeque<AppendedEntry>,
 }
 
@@ -154,7 +154,7 @@ impl GroupState {
                 if let ControlItem::State(state) = &item
                     && state.kind == StateKind::Packs
                 {
-                    for record in packs::Record::decode_all(&state.batch.records).flatten() {
+                    for record in packs::PackRecord::decode_all(&state.batch.records).flatten() {
                         let _ = self.packs.apply(&record);
                     }
                 } else if let ControlItem::LogStart { partition, offset, .. } = item

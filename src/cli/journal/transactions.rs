@@ -5,41 +5,43 @@ use serde_json::{Value, json};
 use super::fields::{list, words};
 use super::inspect::full_name;
 use hutong_core::metadata::Catalog;
-use hutong_core::transactions::{Part, Phase, Record};
+use hutong_core::transactions::{Phase, TransactionPart, TransactionRecord};
 use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::record_batch::batches;
 
 /// The records of a run of transactions.
 pub fn records_to_json(data: &[u8], catalog: &Catalog) -> Value {
-    let told = Record::decode_all(data).map(|record| match record {
+    let told = TransactionRecord::decode_all(data).map(|record| match record {
         Ok(record) => record_to_json(&record, catalog),
         Err(error) => json!({ "unreadable": error.to_string() }),
     });
     told.collect()
 }
 
-fn record_to_json(record: &Record, catalog: &Catalog) -> Value {
+fn record_to_json(record: &TransactionRecord, catalog: &Catalog) -> Value {
     match record {
-        Record::Id { id, state } => json!({
+        TransactionRecord::Id { id, state } => json!({
             "transactional_id": **id, "record": phase_name(state.phase), "number": state.number,
             "producer_id": state.producer.id, "epoch": state.producer.epoch,
             "groups": state.groups.iter().map(|group| group.0).collect::<Value>(),
             "unconfirmed": state.unconfirmed.iter().map(|(group, _)| group.0).collect::<Value>(),
         }),
-        Record::Added { id, parts } => {
+        TransactionRecord::Added { id, parts } => {
             let names = parts.iter().map(|part| match part {
-                Part::Partition(key) => full_name(catalog, catalog.present_key(*key)),
-                Part::Offsets(group) => format!("offsets in Raft group {group}"),
+                TransactionPart::Partition(key) => full_name(catalog, catalog.present_key(*key)),
+                TransactionPart::Offsets(group) => format!("offsets in Raft group {group}"),
             });
             json!({ "transactional_id": **id, "record": "adds", "parts": names.collect::<Value>() })
         }
-        Record::Expired { id } => json!({ "transactional_id": **id, "record": "expired" }),
-        Record::Opened(opened) => json!({
+        TransactionRecord::Expired { id } => {
+            json!({ "transactional_id": **id, "record": "expired" })
+        }
+        TransactionRecord::Opened(opened) => json!({
             "transactional_id": *opened.id, "record": "opens here", "number": opened.number,
             "producer_id": opened.producer.id, "epoch": opened.producer.epoch,
             "home": opened.coordinator.0,
         }),
-        Record::Ended { producer_id, commit } => json!({
+        TransactionRecord::Ended { producer_id, commit } => json!({
             "record": if *commit { "commits here" } else { "aborts here" },
             "producer_id": producer_id,
         }),

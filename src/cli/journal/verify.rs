@@ -17,14 +17,14 @@ use super::walk::{BadPlace, walk};
 use super::watched::Watched;
 use crate::cli::output::{human_bytes, human_count, print_as};
 use hutong_client::login::LoginArgs;
-use hutong_core::coordinator::Record;
+use hutong_core::coordinator::GroupRecord;
 use hutong_core::journal::format::{Entry, Run, RunKind};
-use hutong_core::journal::recovery::Cut;
+use hutong_core::journal::recovery::TornTail;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::Command;
 use hutong_core::moves;
 use hutong_core::packs;
-use hutong_core::queues::Record as QueueRecord;
+use hutong_core::queues::QueueRecord;
 use hutong_core::replica::Members;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::log::arrival_times::Mark;
@@ -132,19 +132,21 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
     if let Some(remote) = &remote {
         check_kept(remote, checked.iter().filter_map(|group| group.compared.as_ref()))?;
     }
-    let is_ok = checked.iter().all(Checked::is_ok);
+    let is_ok = checked.iter().all(CheckedGroup::is_ok);
     let json = || {
-        let groups: Value = checked.iter().map(Checked::to_json).collect();
+        let groups: Value = checked.iter().map(CheckedGroup::to_json).collect();
         let directory = stopped.dir.path().display().to_string();
         json!({ "directory": directory, "ok": is_ok, "groups": groups })
     };
     let scope = if remote.is_some() { SCOPE } else { "" };
-    print_as(args.json, json, || checked.iter().map(Checked::to_text).collect::<String>() + scope)?;
+    print_as(args.json, json, || {
+        checked.iter().map(CheckedGroup::to_text).collect::<String>() + scope
+    })?;
     if is_ok { Ok(()) } else { Err(FoundBad.into()) }
 }
 
 /// The result of checking a group, with the first problem.
-struct Checked {
+struct CheckedGroup {
     group: RaftGroupId,
     segment_bytes: u64,
     entries: u64,
@@ -153,7 +155,7 @@ struct Checked {
     records: u64,
     last_index: LogIndex,
     last_term: Term,
-    cut: Option<Cut>,
+    cut: Option<TornTail>,
     settled: Blocks,
     bad: Option<BadPlace>,
     /// Whether the journal has invalid contents with a right checksum. Applying such a journal
@@ -170,9 +172,9 @@ fn check_group(
     files: &GroupFiles,
     source: &mut Watched,
     remote: Option<&mut JournalClient>,
-) -> anyhow::Result<Checked> {
+) -> anyhow::Result<CheckedGroup> {
     let segment_bytes = stopped.dir.facts().segment_bytes;
-    let mut checked = Checked::new(files.group, segment_bytes);
+    let mut checked = CheckedGroup::new(files.group, segment_bytes);
     if let Err(why) = VoteFile::decode(&files.vote) {
         checked.found_bad(BadPlace::of_group(
             files.group,
@@ -221,9 +223,9 @@ fn bad_checkpoint(group: RaftGroupId, what: &str) -> BadPlace {
     )
 }
 
-impl Checked {
-    fn new(group: RaftGroupId, segment_bytes: u64) -> Checked {
-        Checked {
+impl CheckedGroup {
+    fn new(group: RaftGroupId, segment_bytes: u64) -> CheckedGroup {
+        CheckedGroup {
             group,
             segment_bytes,
             entries: 0,
@@ -272,16 +274,20 @@ impl Checked {
                     .map(drop)
                     .map_err(|error| format!("a command that can't be read: {error}")),
                 RunKind::LogStart | RunKind::Padding => Ok(()),
-                RunKind::Transactions => transactions::Record::decode_all(entry.data(data))
-                    .try_for_each(|record| record.map(drop))
-                    .map_err(|error| format!("a transaction record that can't be read: {error}")),
+                RunKind::Transactions => {
+                    transactions::TransactionRecord::decode_all(entry.data(data))
+                        .try_for_each(|record| record.map(drop))
+                        .map_err(|error| {
+                            format!("a transaction record that can't be read: {error}")
+                        })
+                }
                 RunKind::Queues => QueueRecord::decode_all(entry.data(data))
                     .try_for_each(|record| record.map(drop))
                     .map_err(|error| format!("a record about a queue that can't be read: {error}")),
-                RunKind::Packs => packs::Record::decode_all(entry.data(data))
+                RunKind::Packs => packs::PackRecord::decode_all(entry.data(data))
                     .try_for_each(|record| record.map(drop))
                     .map_err(|error| format!("a record about packs that can't be read: {error}")),
-                RunKind::Moves => moves::Record::decode_all(entry.data(data))
+                RunKind::Moves => moves::MoveRecord::decode_all(entry.data(data))
                     .try_for_each(|record| record.map(drop))
                     .map_err(|error| format!("a record about a move that can't be read: {error}")),
                 RunKind::ArrivalTimes => Mark::decode_all(entry.data(data))
@@ -290,7 +296,7 @@ impl Checked {
                 RunKind::Members => Members::decode(&mut entry.data(data))
                     .map(drop)
                     .map_err(|error| error.to_string()),
-                RunKind::Coordinator => Record::decode_all(entry.data(data))
+                RunKind::Coordinator => GroupRecord::decode_all(entry.data(data))
                     .try_for_each(|record| record.map(drop))
                     .map_err(|error| format!("a record that can't be read: {error}")),
             };

@@ -1,7 +1,7 @@
 //! Reads the files of a stopped node, and shows on a terminal how much of them it has read.
 
 use super::stopped::Stopped;
-use crate::cli::progress::{Progress, part_of};
+use crate::cli::progress::{ProgressLine, part_of};
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_node::disk::segment_source::DirSource;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
@@ -9,7 +9,7 @@ use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 /// A reader of a stopped node's files that counts the bytes it reads, and shows the progress.
 pub struct Watched {
     source: DirSource,
-    progress: Progress,
+    progress: ProgressLine,
     read: u64,
     all: u64,
 }
@@ -20,7 +20,7 @@ impl Watched {
         let segments: u64 = groups.iter().map(|files| files.segments.len() as u64).sum();
         let dense: u64 = groups.iter().flat_map(|files| &files.dense).map(|(_, bytes)| bytes).sum();
         let all = segments * stopped.dir.facts().segment_bytes + dense;
-        Watched { source: stopped.source(), progress: Progress::new(), read: 0, all }
+        Watched { source: stopped.source(), progress: ProgressLine::new(), read: 0, all }
     }
 
     fn count(&mut self, bytes: usize) {

@@ -7,18 +7,18 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::brokers::of_brokers;
-use super::choice::Choice;
+use super::choice::TopicChoice;
 use super::compare::check_prefixes_with_retries;
-use super::status::{Row, rows};
+use super::status::{TopicRow, rows};
 use crate::cli::FoundBad;
 use crate::cli::output::{human_bytes, human_count, or_dash, plural, print_as, table};
 use hutong_client::access::users;
 use hutong_client::cluster::Cluster;
-use hutong_client::mirror::access::{Copied, copy_acls};
+use hutong_client::mirror::access::{CopyResult, copy_acls};
 use hutong_client::mirror::grants::Reach;
 use hutong_client::mirror::guard::{self, WouldOpen};
 use hutong_client::mirror::quotas::copy_quotas;
-use hutong_client::mirror::survey::{DELETED, Pair, State, Topic};
+use hutong_client::mirror::survey::{ClusterPair, CopyState, DELETED, SurveyedTopic};
 use hutong_client::mirror::{groups, settings};
 use hutong_client::queue::describe::SHARE;
 use hutong_client::topic::sizes::Sizes;
@@ -36,7 +36,7 @@ use hutong_protocol::model::text::printable;
 )]
 pub struct CheckArgs {
     #[command(flatten)]
-    choice: Choice,
+    choice: TopicChoice,
     /// Check for a mirror with this option, which leaves out ACLs
     #[arg(long)]
     no_acls: bool,
@@ -47,16 +47,16 @@ pub struct CheckArgs {
 
 /// Runs `hutong mirror check`: compares both clusters without changing them, and prints what a
 /// mirror would copy and what it can't.
-pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
+pub fn run(pair: &mut ClusterPair, args: &CheckArgs) -> Result<()> {
     let topics = pair.survey(&|topic| args.choice.takes(topic))?;
     let unmatched =
         args.choice.unmatched(topics.iter().map(|topic| topic.name.as_str())).join(", ");
     ensure!(unmatched.is_empty(), "the source has no topic {unmatched} that this user may see");
-    let new = Vec::from_iter(topics.iter().filter(|topic| topic.state == State::New));
+    let new = Vec::from_iter(topics.iter().filter(|topic| topic.state == CopyState::New));
     let tried = settings::follow(pair, &new, "", true)?;
     let rows = checked_rows(pair, &topics, &tried.failed);
     let sizes = sizes(&mut pair.source, &topics)?;
-    let size = |row: &Row<'_>| sizes.get(row.topic.name.as_str()).copied();
+    let size = |row: &TopicRow<'_>| sizes.get(row.topic.name.as_str()).copied();
     let good = || rows.iter().filter(|row| row.troubles.is_empty());
     let bytes = good().try_fold(0u64, |sum, row| sum.checked_add(size(row)?));
     let mut notes = tried.notes;
@@ -69,12 +69,12 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
         has_prefix: &|prefix| args.choice.has_prefix(prefix),
     };
     let acls = match args.no_acls || refusal.is_some() {
-        true => Ok(Copied::default()),
+        true => Ok(CopyResult::default()),
         false => copy_acls(pair, &topics, reach, true),
     };
     let others = [of_groups(pair, &topics), acls, copy_quotas(pair, true)];
     let [groups, acls, quotas] = others.map(|copied| match copied {
-        Ok(Copied { count, left_behind }) => {
+        Ok(CopyResult { count, left_behind }) => {
             notes.extend(left_behind);
             count
         }
@@ -100,7 +100,7 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
         })
     };
     let refused = refusal.iter().map(|why| format!("{why}\n"));
-    let troubles = String::from_iter(refused.chain(rows.iter().map(Row::trouble_lines)));
+    let troubles = String::from_iter(refused.chain(rows.iter().map(TopicRow::trouble_lines)));
     print_as(args.json, json, || {
         let cells = good().map(|row| {
             let records = or_dash(row.lag.map(|lag| human_count(lag as u64)));
@@ -123,21 +123,21 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
 /// Checks the partitions, and returns a table row for each topic. `refused` has the reasons why the
 /// target wouldn't create some of the topics, by topic name.
 fn checked_rows<'a>(
-    pair: &mut Pair,
-    topics: &'a [Topic],
+    pair: &mut ClusterPair,
+    topics: &'a [SurveyedTopic],
     refused: &BTreeMap<String, String>,
-) -> Vec<Row<'a>> {
-    let states = [State::New, State::Mirrored];
+) -> Vec<TopicRow<'a>> {
+    let states = [CopyState::New, CopyState::Mirrored];
     let parts =
         topics.iter().filter(|topic| states.contains(&topic.state)).flat_map(|topic| &topic.parts);
     let mut rows =
         rows(topics, &states, check_prefixes_with_retries(pair, &Vec::from_iter(parts), false));
     let taken = "the target has it already, and not as a copy: delete it there, or --exclude it";
-    for Row { topic, troubles, .. } in &mut rows {
+    for TopicRow { topic, troubles, .. } in &mut rows {
         let name = topic.name.as_str();
         let why = match topic.state {
-            State::Open | State::Promoted => Some(taken),
-            State::Deleted => Some(DELETED),
+            CopyState::Open | CopyState::Promoted => Some(taken),
+            CopyState::Deleted => Some(DELETED),
             _ => refused.get(name).map(String::as_str),
         };
         troubles.extend(why.map(|why| format!("topic {name}: {why}")));
@@ -150,7 +150,7 @@ fn section(heading: &str, lines: &str) -> String {
     if lines.is_empty() { indented } else { format!("\n{heading}:\n{indented}") }
 }
 
-fn sizes(source: &mut Cluster, chosen: &[Topic]) -> Result<BTreeMap<String, u64>> {
+fn sizes(source: &mut Cluster, chosen: &[SurveyedTopic]) -> Result<BTreeMap<String, u64>> {
     let chosen = BTreeSet::from_iter(chosen.iter().map(|topic| &topic.name));
     let mut topics = source.metadata(None)?.topics;
     topics.retain(|topic| topic.name.as_ref().is_some_and(|name| chosen.contains(name)));
@@ -162,7 +162,7 @@ fn sizes(source: &mut Cluster, chosen: &[Topic]) -> Result<BTreeMap<String, u64>
     Ok(known.map(|(name, size)| (name.to_string(), size.bytes)).collect())
 }
 
-fn of_groups(pair: &mut Pair, topics: &[Topic]) -> Result<Copied> {
+fn of_groups(pair: &mut ClusterPair, topics: &[SurveyedTopic]) -> Result<CopyResult> {
     let mut all =
         groups::read(&mut pair.source, &|_| true).context("consumer groups are left behind")?;
     let hidden = groups::hidden(&all);
@@ -179,10 +179,10 @@ fn of_groups(pair: &mut Pair, topics: &[Topic]) -> Result<Copied> {
         )),
         _ => None,
     });
-    Ok(Copied { count: all.len(), left_behind: notes.chain(hidden).collect() })
+    Ok(CopyResult { count: all.len(), left_behind: notes.chain(hidden).collect() })
 }
 
-fn of_users(pair: &mut Pair) -> Result<Vec<String>> {
+fn of_users(pair: &mut ClusterPair) -> Result<Vec<String>> {
     let failed = "passwords are left behind, and the source doesn't list its users";
     let here = users(&mut pair.target, None).unwrap_or_default();
     let lacking = users(&mut pair.source, None).context(failed)?.into_keys();

@@ -6,7 +6,7 @@ use regex::RegexSet;
 use serde_json::{Value, json};
 
 use crate::cli::patterns::whole_names;
-use hutong_client::mirror::survey::Named;
+use hutong_client::mirror::survey::TopicTraits;
 
 /// The most bytes of encoded options that fit into a topic's setting `hutong.mirror.source`.
 const NOTE_BYTES_MAX: usize = 900;
@@ -14,7 +14,7 @@ const NOTE_BYTES_MAX: usize = 900;
 // The options that choose topics. This is no doc comment, because clap would show it instead of the
 // command's own description.
 #[derive(Clone, Debug, Default, Args)]
-pub struct Choice {
+pub struct TopicChoice {
     /// Names of topics, or patterns for whole names such as 'shop[.].*' [default: all that don't
     /// begin with two underscores]
     #[arg(long, alias = "topic", value_name = "TOPIC,...", value_parser = names_or_patterns)]
@@ -30,9 +30,9 @@ pub struct Choice {
 // The options that choose topics, groups, ACLs and quotas. This is no doc comment, because clap
 // would show it instead of the command's own description.
 #[derive(Clone, Debug, Default, Args)]
-pub struct Scope {
+pub struct MirrorScope {
     #[command(flatten)]
-    pub choice: Choice,
+    pub choice: TopicChoice,
     /// Leave out the offsets and settings of consumer groups and share groups
     #[arg(long)]
     pub no_groups: bool,
@@ -47,7 +47,7 @@ pub struct Scope {
     pub no_quotas: bool,
 }
 
-impl Scope {
+impl MirrorScope {
     /// Whether the group with this id is mirrored, which it is unless `--exclude-groups` matches.
     pub fn has_group(&self, id: &str) -> bool {
         !is_in(&self.exclude_groups, id)
@@ -56,7 +56,7 @@ impl Scope {
     /// Encodes the options as JSON. A mirror stores this note in each topic that it creates, so
     /// that later commands know what was left out on purpose.
     pub fn to_note(&self) -> String {
-        let Choice { topics, exclude, .. } = &self.choice;
+        let TopicChoice { topics, exclude, .. } = &self.choice;
         let lists =
             [("topics", topics), ("exclude", exclude), ("exclude-groups", &self.exclude_groups)];
         let mut all = Value::Null;
@@ -74,17 +74,17 @@ impl Scope {
         if all.is_null() { String::new() } else { encode(&all) }
     }
 
-    /// Decodes the options that [`Scope::to_note`] has encoded. An option that can't be decoded is
-    /// ignored, so it excludes nothing.
-    pub fn of_note(note: &str) -> Scope {
+    /// Decodes the options that [`MirrorScope::to_note`] has encoded. An option that can't be
+    /// decoded is ignored, so it excludes nothing.
+    pub fn of_note(note: &str) -> MirrorScope {
         let all: Value =
             hutong_protocol::model::json::from_slice(note.as_bytes()).unwrap_or_default();
         let sets = |name: &str| {
             let patterns = serde_json::from_value::<Vec<String>>(all[name].clone()).ok();
             Vec::from_iter(patterns.and_then(|patterns| whole_names(patterns.into_iter()).ok()))
         };
-        Scope {
-            choice: Choice {
+        MirrorScope {
+            choice: TopicChoice {
                 topics: sets("topics"),
                 exclude: sets("exclude"),
                 is_unknown: all["too-long"] == true,
@@ -129,7 +129,7 @@ fn starts_of(sets: &[RegexSet]) -> impl Iterator<Item = (String, &str)> {
     sets.iter().flat_map(RegexSet::patterns).map(|pattern| split_start(bare(pattern)))
 }
 
-impl Choice {
+impl TopicChoice {
     /// Whether every name with this prefix passes both `--topics` and `--exclude`. It is false if
     /// the patterns are too intricate to tell.
     pub fn has_prefix(&self, prefix: &str) -> bool {
@@ -143,18 +143,18 @@ impl Choice {
     }
 
     /// Whether the mirror that has stored this choice is known to copy a topic.
-    pub fn surely_takes(&self, topic: Named<'_>) -> bool {
+    pub fn surely_takes(&self, topic: TopicTraits<'_>) -> bool {
         !self.is_unknown && self.takes(topic)
     }
 
     /// Whether a topic is mirrored.
-    pub fn takes(&self, topic: Named<'_>) -> bool {
+    pub fn takes(&self, topic: TopicTraits<'_>) -> bool {
         self.with_letters(topic, |name| self.has(name))
     }
 
     /// Whether `has` is true for a topic. An automatic topic for dead letters also comes with the
     /// topic of its jobs, and is excluded with it, since it has copies of those jobs.
-    pub fn with_letters(&self, topic: Named<'_>, has: impl Fn(&str) -> bool) -> bool {
+    pub fn with_letters(&self, topic: TopicTraits<'_>, has: impl Fn(&str) -> bool) -> bool {
         let mut names = [topic.name].into_iter().chain(topic.jobs);
         !names.clone().any(|name| is_in(&self.exclude, name)) && names.any(has)
     }
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn a_name_stands_for_itself_and_a_pattern_for_whole_names() {
         let sets = |list| vec![names_or_patterns(list).unwrap()];
-        let choice = Choice {
+        let choice = TopicChoice {
             topics: sets("a.b, x{1,2},log-.*,"),
             exclude: sets("log-old"),
             is_unknown: false,
@@ -245,7 +245,8 @@ mod tests {
             ("", "test|shop[.]a", false),
             ("", "(?i)SHOP.*", false),
         ] {
-            let choice = Choice { topics: sets(topics), exclude: sets(exclude), is_unknown: false };
+            let choice =
+                TopicChoice { topics: sets(topics), exclude: sets(exclude), is_unknown: false };
             assert_eq!(choice.has_prefix("shop."), chosen, "{topics} without {exclude}");
         }
     }
@@ -253,12 +254,14 @@ mod tests {
     #[test]
     fn options_that_are_too_long_to_store_choose_no_further_topic() {
         let topics = vec![names_or_patterns(&"a-long-name,".repeat(100)).unwrap()];
-        let choice = Choice { topics, ..Choice::default() };
-        let read = Scope::of_note(&Scope { choice, no_quotas: true, ..Scope::default() }.to_note());
+        let choice = TopicChoice { topics, ..TopicChoice::default() };
+        let read = MirrorScope::of_note(
+            &MirrorScope { choice, no_quotas: true, ..MirrorScope::default() }.to_note(),
+        );
         assert!(read.no_quotas && !read.no_acls);
         assert!(
             !read.choice.has_prefix("")
-                && !read.choice.surely_takes(Named { name: "other", jobs: None })
+                && !read.choice.surely_takes(TopicTraits { name: "other", jobs: None })
         );
     }
 }

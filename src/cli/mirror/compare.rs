@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-use super::choice::Scope;
+use super::choice::MirrorScope;
 use super::differences::Differences;
 use super::differences::Effect::{Blocks, Note, Pending, Waits};
 use super::positions::{self, AllEnds};
@@ -27,7 +27,9 @@ use hutong_client::mirror::prefix_check::{
 };
 use hutong_client::mirror::quotas::copy_quotas;
 use hutong_client::mirror::settings::{differing, follow};
-use hutong_client::mirror::survey::{Named, Pair, Part, State, Topic, mirrored};
+use hutong_client::mirror::survey::{
+    ClusterPair, CopyState, PartitionPair, SurveyedTopic, TopicTraits, mirrored,
+};
 use hutong_client::topic::offsets::{held_back, offsets};
 use hutong_protocol::security::acl::{Acl, ResourceKind};
 
@@ -39,10 +41,10 @@ const PREFIX_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const ACLS_NAMED: usize = 3;
 
 /// The options of a comparison: which topics, groups and ACLs of both clusters it covers.
-pub struct Question<'a> {
-    pub scope: &'a Scope,
+pub struct CompareOptions<'a> {
+    pub scope: &'a MirrorScope,
     /// Whether a topic is compared.
-    pub has: &'a dyn Fn(Named<'_>) -> bool,
+    pub has: &'a dyn Fn(TopicTraits<'_>) -> bool,
     /// Whether the operator has named the topics to compare. If not, a source topic that the target
     /// lacks is only a difference if some mirror's options include that topic.
     pub has_names: bool,
@@ -53,8 +55,8 @@ pub struct Question<'a> {
 
 /// The result of comparing the source cluster with the target cluster.
 #[derive(Default)]
-pub struct Comparison {
-    pub topics: Vec<Topic>,
+pub struct ClusterComparison {
+    pub topics: Vec<SurveyedTopic>,
     /// The result of the prefix check of each mirrored partition, in the order of `topics`.
     pub findings: Vec<Finding>,
     pub ends: AllEnds,
@@ -66,9 +68,9 @@ pub struct Comparison {
     has_quotas: bool,
 }
 
-impl Comparison {
+impl ClusterComparison {
     /// Asks both clusters, and changes nothing.
-    pub fn of(pair: &mut Pair, asked: &Question<'_>) -> Result<Comparison> {
+    pub fn of(pair: &mut ClusterPair, asked: &CompareOptions<'_>) -> Result<ClusterComparison> {
         let scope = asked.scope;
         // The groups are read before the partitions' end offsets, so that no group's position lies
         // beyond the end of its partition.
@@ -76,10 +78,10 @@ impl Comparison {
         let all = pair.survey(&|_| true)?;
         let (topics, others): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|topic| (asked.has)(topic.named()));
-        let copies = topics.iter().filter(|topic| topic.state == State::Mirrored);
+        let copies = topics.iter().filter(|topic| topic.state == CopyState::Mirrored);
         let notes = BTreeSet::from_iter(copies.map(|topic| topic.options.as_str()));
-        let mirrors = Vec::from_iter(notes.into_iter().map(Scope::of_note));
-        let mut found = Comparison { topics, ..Comparison::default() };
+        let mirrors = Vec::from_iter(notes.into_iter().map(MirrorScope::of_note));
+        let mut found = ClusterComparison { topics, ..ClusterComparison::default() };
         found.of_copies(pair, asked.skips_lost)?;
         found.of_others(pair, &|topic| match &mirrors[..] {
             _ if asked.has_names => true,
@@ -122,7 +124,12 @@ impl Comparison {
     }
 
     /// Compares the positions of the groups that at least one of the mirrors copies.
-    fn of_groups(&mut self, pair: &mut Pair, groups: Sides, mirrors: &[Scope]) -> Result<()> {
+    fn of_groups(
+        &mut self,
+        pair: &mut ClusterPair,
+        groups: Sides,
+        mirrors: &[MirrorScope],
+    ) -> Result<()> {
         self.groups = groups;
         for side in [&mut self.groups.source, &mut self.groups.target] {
             side.retain(|id, _| mirrors.iter().any(|mirror| mirror.has_group(id)));
@@ -130,7 +137,7 @@ impl Comparison {
         positions::compare(pair, &self.groups, &self.ends, &mut self.differences)
     }
 
-    fn of_copies(&mut self, pair: &mut Pair, skips_lost: bool) -> Result<()> {
+    fn of_copies(&mut self, pair: &mut ClusterPair, skips_lost: bool) -> Result<()> {
         let (parts, found) = (mirrored(&self.topics), &mut self.differences);
         for topic in &self.topics {
             if let Err(why) = check_topic(topic) {
@@ -153,7 +160,7 @@ impl Comparison {
         // them, the source's retention could undo a longer one that the operator has set at the
         // target.
         let copies =
-            Vec::from_iter(self.topics.iter().filter(|topic| topic.state == State::Mirrored));
+            Vec::from_iter(self.topics.iter().filter(|topic| topic.state == CopyState::Mirrored));
         for (name, text) in differing(pair, &copies)? {
             found.add(Waits, Some(name), text);
         }
@@ -163,12 +170,16 @@ impl Comparison {
 
     /// Adds the differences of the source's topics that aren't being mirrored: those that the
     /// target lacks, and those that are open to producers there.
-    fn of_others(&mut self, pair: &mut Pair, needs_copy: &dyn Fn(Named<'_>) -> bool) -> Result<()> {
+    fn of_others(
+        &mut self,
+        pair: &mut ClusterPair,
+        needs_copy: &dyn Fn(TopicTraits<'_>) -> bool,
+    ) -> Result<()> {
         let (found, all) = (&mut self.differences, &self.topics);
         let needed = |state| {
             all.iter().filter(move |topic| topic.state == state && needs_copy(topic.named()))
         };
-        let new = Vec::from_iter(needed(State::New));
+        let new = Vec::from_iter(needed(CopyState::New));
         // A dry run of the topics' creation shows why the target would refuse them. If the dry run
         // fails, the messages only lack that reason.
         let refusals = follow(pair, &new, "", true).unwrap_or_default().failed;
@@ -177,7 +188,7 @@ impl Comparison {
             let text = format!("topic {name} has no copy: {why}, or leave it out with --exclude");
             found.add(Waits, Some(name), text);
         }
-        let parts = Vec::from_iter(needed(State::Open).flat_map(|topic| &topic.parts));
+        let parts = Vec::from_iter(needed(CopyState::Open).flat_map(|topic| &topic.parts));
         let checks =
             parts.iter().zip(check_open_prefixes(pair, &parts, SampledRecord::FirstShared));
         let mut obstacles =
@@ -193,7 +204,7 @@ impl Comparison {
                 )),
             }
         }
-        let parts = Vec::from_iter(needed(State::Promoted).flat_map(|topic| &topic.parts));
+        let parts = Vec::from_iter(needed(CopyState::Promoted).flat_map(|topic| &topic.parts));
         for (part, checked) in
             parts.iter().zip(check_open_prefixes(pair, &parts, SampledRecord::LastOfSource))
         {
@@ -206,7 +217,8 @@ impl Comparison {
                 );
             }
         }
-        let left = all.iter().filter(|topic| topic.state == State::New).map(Topic::named);
+        let left =
+            all.iter().filter(|topic| topic.state == CopyState::New).map(SurveyedTopic::named);
         let left = left.filter(|topic| !needs_copy(*topic) && !topic.name.starts_with("__"));
         let left = Vec::from_iter(left.map(|topic| topic.name));
         if let Some(first) = left.first() {
@@ -221,10 +233,10 @@ impl Comparison {
     /// skipped. No right is added that `scope`, or each of the `mirrors`, would leave out.
     fn of_acls(
         &mut self,
-        pair: &mut Pair,
-        others: &[Topic],
-        scope: &Scope,
-        mirrors: &[&Scope],
+        pair: &mut ClusterPair,
+        others: &[SurveyedTopic],
+        scope: &MirrorScope,
+        mirrors: &[&MirrorScope],
     ) -> Result<()> {
         let copies = self.topics.iter().filter(|topic| topic.state.is_copy());
         let copies = BTreeSet::from_iter(copies.map(|topic| topic.name.as_str()));
@@ -271,7 +283,7 @@ impl Comparison {
 
     /// Copies the group positions, ACLs and quotas that the target still lacks, and removes the
     /// revoked ACLs. All records must have been copied before.
-    pub fn copy_pending(&mut self, pair: &mut Pair) -> Result<()> {
+    pub fn copy_pending(&mut self, pair: &mut ClusterPair) -> Result<()> {
         if !self.groups.source.is_empty() {
             positions::copy(pair, &self.groups, &self.ends, &mut self.differences)?;
         }
@@ -300,7 +312,7 @@ fn listed(all: &[Acl]) -> String {
 /// Only the first such partition of a topic is named.
 fn of_ends(
     source: &mut Cluster,
-    parts: &[&Part],
+    parts: &[&PartitionPair],
     ends: &AllEnds,
     found: &mut Differences,
 ) -> Result<()> {
@@ -311,7 +323,7 @@ fn of_ends(
     for own in parts.chunk_by(|left, right| left.topic() == right.topic()) {
         let known = || own.iter().filter_map(|part| Some((part, *ends.get(&part.key)?)));
         let mut add = |effect, text| found.add(effect, Some(own[0].topic()), text);
-        let is_held = |part: &Part, end| held.get(&part.key) == Some(&end);
+        let is_held = |part: &PartitionPair, end| held.get(&part.key) == Some(&end);
         if let Some((part, ends)) = known().find(|(part, ends)| is_held(part, ends.end)) {
             add(
                 Waits,
@@ -337,8 +349,8 @@ fn of_ends(
 /// Checks these partitions. A prefix check that fails for a temporary reason is repeated for up to
 /// [`PREFIX_CHECK_TIMEOUT`].
 pub fn check_prefixes_with_retries(
-    pair: &mut Pair,
-    parts: &[&Part],
+    pair: &mut ClusterPair,
+    parts: &[&PartitionPair],
     skips_lost: bool,
 ) -> Vec<Finding> {
     let mut all = check_prefixes(pair, parts, skips_lost);
@@ -348,7 +360,7 @@ pub fn check_prefixes_with_retries(
             .iter()
             .zip(&mut all)
             .filter(|(_, finding)| matches!(finding, Err(Obstacle::Waits(_))));
-        let (again, findings): (Vec<&Part>, Vec<_>) = waiting.unzip();
+        let (again, findings): (Vec<&PartitionPair>, Vec<_>) = waiting.unzip();
         if again.is_empty() || began.elapsed() >= PREFIX_CHECK_TIMEOUT {
             return all;
         }

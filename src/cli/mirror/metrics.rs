@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use hutong_client::connection::Endpoint;
-use hutong_client::mirror::run::{Mirror, Progress};
+use hutong_client::mirror::run::{Mirror, TopicProgress};
 use hutong_client::records::now_ms;
 use hutong_node::http::{Call, Request, Response, Server, Site};
 use hutong_node::metrics::METRICS_CLIENTS_MAX;
@@ -18,7 +18,7 @@ use hutong_node::metrics::text::{CONTENT_TYPE, escape_label};
 struct Gauge {
     name: &'static str,
     help: &'static str,
-    value: fn(&Progress) -> f64,
+    value: fn(&TopicProgress) -> f64,
 }
 
 const OF_TOPICS: [Gauge; 4] = [
@@ -50,7 +50,7 @@ pub struct Metrics(Arc<Mutex<Figures>>);
 
 #[derive(Default)]
 struct Figures {
-    topics: Vec<Progress>,
+    topics: Vec<TopicProgress>,
     written_bytes: u64,
     groups_at_ms: Option<i64>,
 }
@@ -92,8 +92,9 @@ impl Metrics {
             }
         };
         for Gauge { name, help, value } in OF_TOPICS {
-            let labels =
-                |progress: &Progress| format!("{{topic=\"{}\"}}", escape_label(&progress.topic));
+            let labels = |progress: &TopicProgress| {
+                format!("{{topic=\"{}\"}}", escape_label(&progress.topic))
+            };
             let samples = figures.topics.iter().map(|progress| (labels(progress), value(progress)));
             family(name, "gauge", help, samples.collect());
         }

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
-use super::choice::Scope;
-use super::compare::{Comparison, Question};
+use super::choice::MirrorScope;
+use super::compare::{ClusterComparison, CompareOptions};
 use super::differences::Effect;
 use super::positions::AllEnds;
 use super::restore::BACKUP;
@@ -19,9 +19,11 @@ use hutong_client::cluster::{Cluster, metadata_request};
 use hutong_client::group::coordinator::retry_while;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::prefix_check::check_prefixes;
-use hutong_client::mirror::survey::{LetterTopics, Named, Pair, State, Topic, mirrored};
+use hutong_client::mirror::survey::{
+    ClusterPair, CopyState, LetterTopics, SurveyedTopic, TopicTraits, mirrored,
+};
 use hutong_client::mirror::writer::trim;
-use hutong_client::records::leaders::Leaders;
+use hutong_client::records::leaders::PartitionLeaders;
 use hutong_client::settings::{Of, alter, own};
 use hutong_client::topic::metadata::name;
 use hutong_client::topic::offsets::{by_leader, offsets};
@@ -60,7 +62,7 @@ pub struct PromoteArgs {
     #[arg(long)]
     pub force: bool,
     #[command(flatten)]
-    scope: Scope,
+    scope: MirrorScope,
     #[command(flatten)]
     wait: WaitArgs,
 }
@@ -70,7 +72,7 @@ impl PromoteArgs {
         (self.all || self.names.iter().any(|named| named == name)) && self.scope.choice.allows(name)
     }
 
-    fn takes(&self, topic: Named<'_>) -> bool {
+    fn takes(&self, topic: TopicTraits<'_>) -> bool {
         self.scope.choice.with_letters(topic, |name| self.has(name))
     }
 
@@ -80,7 +82,7 @@ impl PromoteArgs {
     fn copies(
         &self,
         target: &mut Cluster,
-        surveyed: &[Topic],
+        surveyed: &[SurveyedTopic],
     ) -> Result<Vec<MetadataResponseTopic>> {
         let (mut topics, choice) = (target.metadata(None)?.topics, &self.scope.choice);
         if let Some(name) = self.names.iter().find(|name| !choice.includes(name)) {
@@ -88,7 +90,7 @@ impl PromoteArgs {
         }
         let new = surveyed
             .iter()
-            .filter(|topic| topic.state == State::New)
+            .filter(|topic| topic.state == CopyState::New)
             .map(|topic| topic.name.to_string());
         let known = BTreeSet::from_iter(topics.iter().map(name).chain(new));
         let missing = if self.all {
@@ -111,7 +113,7 @@ impl PromoteArgs {
         let jobs = LetterTopics::default().among(target, &topics)?;
         topics.retain(|topic| {
             let name = &name(topic);
-            self.takes(Named { name, jobs: jobs.get(name).map(String::as_str) })
+            self.takes(TopicTraits { name, jobs: jobs.get(name).map(String::as_str) })
         });
         Ok(topics)
     }
@@ -119,10 +121,10 @@ impl PromoteArgs {
 
 /// Runs `hutong mirror promote`: waits until the target has caught up with the source, and then
 /// opens the topics to producers.
-pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
+pub fn run(pair: &mut ClusterPair, args: &PromoteArgs) -> Result<()> {
     let mut ends = BTreeMap::new();
     let found = args.wait.until(|| finish(pair, args, &mut ends));
-    let Comparison { topics, differences, .. } = found.context("nothing was promoted")?;
+    let ClusterComparison { topics, differences, .. } = found.context("nothing was promoted")?;
     differences.tell_notes();
     let parts = mirrored(&topics);
     if parts.is_empty() {
@@ -143,13 +145,18 @@ pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
 /// Makes one attempt to get the target ready for the promotion, by copying the last group
 /// positions, ACLs and quotas. Fails unless all records are copied and the source's end offsets are
 /// still those of the previous attempt, which `ends` remembers.
-fn finish(pair: &mut Pair, args: &PromoteArgs, ends: &mut AllEnds) -> Result<Comparison> {
+fn finish(
+    pair: &mut ClusterPair,
+    args: &PromoteArgs,
+    ends: &mut AllEnds,
+) -> Result<ClusterComparison> {
     let (scope, has_names) = (&args.scope, !args.all || args.scope.choice.has_names());
     // The running mirror may have `--skip-lost`, so records that the source has lost are no error
     // in this comparison. A mirror without that option stops copying such a partition, which also
     // holds up the promotion.
-    let asked = Question { scope, has: &|topic| args.takes(topic), has_names, skips_lost: true };
-    let mut found = Comparison::of(pair, &asked)?;
+    let asked =
+        CompareOptions { scope, has: &|topic| args.takes(topic), has_names, skips_lost: true };
+    let mut found = ClusterComparison::of(pair, &asked)?;
     let copies = args.copies(&mut pair.target, &found.topics)?;
     found.differences.refuse(Effect::Blocks)?;
     let (topics, parts) = (&found.topics, mirrored(&found.topics));
@@ -178,7 +185,7 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
     let mut copies = args.copies(&mut target, &[])?;
     let mut lost = BTreeMap::new();
     if let Ok(source) = source {
-        let mut pair = Pair::new(source, target);
+        let mut pair = ClusterPair::new(source, target);
         // A source that accepts connections may still fail this request, which must not prevent a
         // forced promotion.
         if let Ok(topics) = pair.survey(&|topic| args.takes(topic)) {
@@ -233,7 +240,7 @@ fn note_on_schemas(target: &mut Cluster, names: &[String]) -> Result<Option<Stri
         [KEY_CHECK, VALUE_CHECK].iter().any(|check| own.get(*check).is_some_and(|how| how != "off"))
     });
     let Some((name, _)) = checked else { return Ok(None) };
-    Ok(Leaders::find(target, SCHEMAS_TOPIC, false)?.is_none().then(|| {
+    Ok(PartitionLeaders::find(target, SCHEMAS_TOPIC, false)?.is_none().then(|| {
         format!(
             "topic {name} checks its records, but this cluster has no schemas, so it refuses all: \
              mirror topic {SCHEMAS_TOPIC}, too"

@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 
-use super::choice::Scope;
+use super::choice::MirrorScope;
 use super::metrics::Metrics;
 use crate::cli::complain;
 use crate::cli::output::{human_bytes, human_count, plural, print};
-use crate::cli::progress::Progress;
+use crate::cli::progress::ProgressLine;
 use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::mirror::guard;
 use hutong_client::mirror::run::{Mirror, Options};
 use hutong_client::mirror::settings::follow;
-use hutong_client::mirror::survey::{Pair, State};
+use hutong_client::mirror::survey::{ClusterPair, CopyState};
 use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::model::units::size;
 
@@ -42,7 +42,7 @@ const TICK: Duration = Duration::from_millis(200);
 )]
 pub struct RunArgs {
     #[command(flatten)]
-    scope: Scope,
+    scope: MirrorScope,
     /// Read no more than this in a second [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = rate)]
     per_second: Option<u64>,
@@ -67,7 +67,7 @@ pub fn rate(text: &str) -> Result<u64, String> {
 
 /// Runs `hutong mirror run`: copies until the process gets a signal, or until all topics are
 /// promoted.
-pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
+pub fn run(connect: &dyn Fn() -> Result<ClusterPair>, args: &RunArgs) -> Result<()> {
     let (scope, choice) = (args.scope.clone(), args.scope.choice.clone());
     let (mut pair, prefixes) = (wait_for_both(connect, &scope)?, choice.clone());
     if args.anew {
@@ -88,7 +88,7 @@ pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
         has_group: Box::new(move |id| scope.has_group(id)),
     };
     let mut mirror = Mirror::new(pair, options, complain);
-    let mut line = Progress::new();
+    let mut line = ProgressLine::new();
     let mut sampled_at = Instant::now();
     let mut sampled_bytes = 0;
     let mut per_second = 0;
@@ -117,7 +117,10 @@ pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
 /// Connects to both clusters, and retries for as long as one is unreachable. A wrong option or
 /// login ends the wait, and so does a malformed response, whose likely cause is a wrong port, or a
 /// target that would open closed topics.
-fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, scope: &Scope) -> Result<Pair> {
+fn wait_for_both(
+    connect: &dyn Fn() -> Result<ClusterPair>,
+    scope: &MirrorScope,
+) -> Result<ClusterPair> {
     let choice = &scope.choice;
     let attempt = || {
         let mut pair = connect()?;
@@ -140,9 +143,9 @@ fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, scope: &Scope) -> Result<Pa
     Ok(pair)
 }
 
-fn copy_anew(pair: &mut Pair, scope: &Scope) -> Result<()> {
+fn copy_anew(pair: &mut ClusterPair, scope: &MirrorScope) -> Result<()> {
     let topics = pair.survey(&|topic| scope.choice.takes(topic))?;
-    let deleted = Vec::from_iter(topics.iter().filter(|topic| topic.state == State::Deleted));
+    let deleted = Vec::from_iter(topics.iter().filter(|topic| topic.state == CopyState::Deleted));
     match follow(pair, &deleted, &scope.to_note(), false)?.failed.pop_first() {
         Some((name, why)) => bail!("topic {name}: {why}"),
         None => Ok(()),

@@ -7,13 +7,13 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::choice::Scope;
-use super::compare::{Comparison, Question};
+use super::choice::MirrorScope;
+use super::compare::{ClusterComparison, CompareOptions};
 use super::differences::Difference;
 use crate::cli::FoundBad;
 use crate::cli::output::{human_age, human_count, or_dash, print_as, table};
 use hutong_client::mirror::prefix_check::{Finding, Obstacle};
-use hutong_client::mirror::survey::{Pair, State, Topic};
+use hutong_client::mirror::survey::{ClusterPair, CopyState, SurveyedTopic};
 use hutong_client::records::now_ms;
 use hutong_protocol::model::text::printable;
 
@@ -35,7 +35,7 @@ const DIFFERENCES_SHOWN: usize = 50;
 )]
 pub struct StatusArgs {
     #[command(flatten)]
-    scope: Scope,
+    scope: MirrorScope,
     /// Print JSON: an array with an object for each topic
     #[arg(long)]
     json: bool,
@@ -43,8 +43,8 @@ pub struct StatusArgs {
 
 /// A topic's row in the output of `hutong mirror status` or `check`, with the result of its prefix
 /// check.
-pub struct Row<'a> {
-    pub topic: &'a Topic,
+pub struct TopicRow<'a> {
+    pub topic: &'a SurveyedTopic,
     state: &'static str,
     /// How many offsets are left to copy, or `None` unless that is known for all partitions.
     pub lag: Option<i64>,
@@ -55,21 +55,29 @@ pub struct Row<'a> {
 
 /// Builds a row for each topic. `findings` has one prefix check's result for each partition of the
 /// topics whose state is among `states`, in the same order.
-pub fn rows<'a>(topics: &'a [Topic], states: &[State], findings: Vec<Finding>) -> Vec<Row<'a>> {
-    let count = |topic: &Topic| if states.contains(&topic.state) { topic.parts.len() } else { 0 };
+pub fn rows<'a>(
+    topics: &'a [SurveyedTopic],
+    states: &[CopyState],
+    findings: Vec<Finding>,
+) -> Vec<TopicRow<'a>> {
+    let count =
+        |topic: &SurveyedTopic| if states.contains(&topic.state) { topic.parts.len() } else { 0 };
     let mut all = findings.into_iter();
-    topics.iter().map(|topic| Row::new(topic, all.by_ref().take(count(topic)).collect())).collect()
+    topics
+        .iter()
+        .map(|topic| TopicRow::new(topic, all.by_ref().take(count(topic)).collect()))
+        .collect()
 }
 
-impl<'a> Row<'a> {
-    fn new(topic: &'a Topic, findings: Vec<Finding>) -> Row<'a> {
+impl<'a> TopicRow<'a> {
+    fn new(topic: &'a SurveyedTopic, findings: Vec<Finding>) -> TopicRow<'a> {
         let mut troubles = Vec::new();
         let mut state = match topic.state {
-            State::New => "not copied",
-            State::Mirrored => "mirrored",
-            State::Open | State::Promoted => "open",
-            State::Deleted => "deleted",
-            State::Stopped(why) => {
+            CopyState::New => "not copied",
+            CopyState::Mirrored => "mirrored",
+            CopyState::Open | CopyState::Promoted => "open",
+            CopyState::Deleted => "deleted",
+            CopyState::Stopped(why) => {
                 troubles.push(format!("topic {}: {why}", topic.name.as_str()));
                 "stopped"
             }
@@ -90,7 +98,7 @@ impl<'a> Row<'a> {
         }
         let lag = (troubles.is_empty() && findings.len() == topic.partitions).then_some(lag);
         let behind_ms = oldest.map(|at| (now_ms() - at).max(0)).or(lag.filter(|lag| *lag == 0));
-        Row { topic, state, lag, behind_ms, troubles, differences: Vec::new() }
+        TopicRow { topic, state, lag, behind_ms, troubles, differences: Vec::new() }
     }
 
     /// Formats the first errors of the row's topic, one on each line.
@@ -119,13 +127,13 @@ impl<'a> Row<'a> {
 
 /// Adds each difference to the rows of the topics that it concerns. Returns the lines to print for
 /// the differences that don't already appear among a topic's errors.
-fn hand_out<'a>(all: &'a [Difference], rows: &mut [Row<'a>]) -> String {
+fn hand_out<'a>(all: &'a [Difference], rows: &mut [TopicRow<'a>]) -> String {
     let mut rows = BTreeMap::from_iter(rows.iter_mut().map(|row| (row.topic.name.as_str(), row)));
     let mut lines = Vec::new();
     for difference in all {
         if let Some(row) = difference.topic.as_ref().and_then(|name| rows.get_mut(name.as_str())) {
             row.differences.push(difference);
-            if row.topic.state == State::Open {
+            if row.topic.state == CopyState::Open {
                 row.troubles.push(difference.text.clone());
             }
             if row.troubles.contains(&difference.text) {
@@ -145,15 +153,19 @@ fn hand_out<'a>(all: &'a [Difference], rows: &mut [Row<'a>]) -> String {
 }
 
 /// Runs `hutong mirror status`: compares both clusters, and prints a row for each topic.
-pub fn run(pair: &mut Pair, args: &StatusArgs) -> Result<()> {
+pub fn run(pair: &mut ClusterPair, args: &StatusArgs) -> Result<()> {
     let (scope, has_names) = (&args.scope, args.scope.choice.has_names());
-    let asked =
-        Question { scope, has: &|topic| scope.choice.takes(topic), has_names, skips_lost: false };
-    let Comparison { topics, findings, mut differences, is_refused, .. } =
-        Comparison::of(pair, &asked)?;
+    let asked = CompareOptions {
+        scope,
+        has: &|topic| scope.choice.takes(topic),
+        has_names,
+        skips_lost: false,
+    };
+    let ClusterComparison { topics, findings, mut differences, is_refused, .. } =
+        ClusterComparison::of(pair, &asked)?;
     ensure!(!topics.is_empty(), "the source has no such topic, and the target no copy of one");
     differences.all.sort();
-    let mut rows = rows(&topics, &[State::Mirrored], findings);
+    let mut rows = rows(&topics, &[CopyState::Mirrored], findings);
     let others = hand_out(&differences.all, &mut rows);
     let cells = rows.iter().map(|row| {
         let lag = or_dash(row.lag.map(|lag| human_count(lag as u64)));
@@ -166,11 +178,11 @@ pub fn run(pair: &mut Pair, args: &StatusArgs) -> Result<()> {
             behind,
         ]
     });
-    let troubles = String::from_iter(rows.iter().map(Row::trouble_lines));
+    let troubles = String::from_iter(rows.iter().map(TopicRow::trouble_lines));
     let text = || {
         table(0, &["TOPIC", "STATE", "PARTITIONS", "LAG", "BEHIND"], cells) + &troubles + &others
     };
-    print_as(args.json, || rows.iter().map(Row::to_json).collect(), text)?;
+    print_as(args.json, || rows.iter().map(TopicRow::to_json).collect(), text)?;
     ensure!(troubles.is_empty() && !is_refused, FoundBad);
     Ok(())
 }

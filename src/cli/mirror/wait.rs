@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use clap::Args;
 
-use crate::cli::progress::Progress;
+use crate::cli::progress::ProgressLine;
 use hutong_client::mirror::prefix_check::{Obstacle, check_prefixes};
-use hutong_client::mirror::survey::{Ends, Pair, Part, State, Topic};
+use hutong_client::mirror::survey::{
+    ClusterPair, CopyState, PairEnds, PartitionPair, SurveyedTopic,
+};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units::seconds;
 
@@ -38,7 +40,7 @@ impl WaitArgs {
     /// Calls `check` until it succeeds, fails with [`Hopeless`], or `--wait` has passed. A timeout
     /// only ends the wait after at least two calls.
     pub fn until<T>(&self, mut check: impl FnMut() -> Result<T>) -> Result<T> {
-        let mut line = Progress::new();
+        let mut line = ProgressLine::new();
         let mut is_first = true;
         let began = Instant::now();
         loop {
@@ -58,7 +60,7 @@ impl WaitArgs {
 
 /// Checks these partitions, and returns their start and end offsets. Fails if a copy isn't known to
 /// be a prefix of its source.
-pub fn checked_ends(pair: &mut Pair, parts: &[&Part]) -> Result<Vec<Ends>> {
+pub fn checked_ends(pair: &mut ClusterPair, parts: &[&PartitionPair]) -> Result<Vec<PairEnds>> {
     // The running mirror may have `--skip-lost`, so records that the source has lost are no error
     // in this check. A mirror without that option stops copying such a partition, which the caller
     // sees from the end offsets.
@@ -72,7 +74,7 @@ pub fn checked_ends(pair: &mut Pair, parts: &[&Part]) -> Result<Vec<Ends>> {
 }
 
 /// The error message for a partition that is copied up to offset `end`, but must reach `goal`.
-pub fn behind(part: &Part, end: i64, goal: i64) -> String {
+pub fn behind(part: &PartitionPair, end: i64, goal: i64) -> String {
     format!(
         "{part} is copied up to offset {end} of {goal}: 'hutong mirror run' must be running, open \
          transactions must end, and 'hutong mirror status' must not show the copy as stopped"
@@ -80,11 +82,11 @@ pub fn behind(part: &Part, end: i64, goal: i64) -> String {
 }
 
 /// Fails if the mirroring of a topic has stopped, or if the target's topic lacks partitions.
-pub fn check_topic(topic: &Topic) -> Result<()> {
+pub fn check_topic(topic: &SurveyedTopic) -> Result<()> {
     let name = topic.name.as_str();
     match topic.state {
-        State::Stopped(why) => bail!(Hopeless(format!("topic {name}: {why}"))),
-        State::Mirrored if topic.parts.len() < topic.partitions => {
+        CopyState::Stopped(why) => bail!(Hopeless(format!("topic {name}: {why}"))),
+        CopyState::Mirrored if topic.parts.len() < topic.partitions => {
             bail!("the copy of topic {name} lacks partitions: 'hutong mirror run' must be running")
         }
         _ => Ok(()),

@@ -4,14 +4,14 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use serde::de::IgnoredAny;
 
-use super::input::Entry;
+use super::input::InputRecord;
 use crate::cli::registry::RegistryArgs;
-use crate::cli::schema::names::{Named, Parts, is_no_subject};
+use crate::cli::schema::names::{EncodedParts, SubjectArg, is_no_subject};
 use crate::schemas::{Registry, Subjects, Version, Which};
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_protocol::model::text::decode;
-use hutong_schema::wire::Part;
+use hutong_schema::wire::RecordPart;
 use hutong_schema::{Format, Schema};
 
 // This is no doc comment, because clap would show it instead of the command's own description.
@@ -21,13 +21,13 @@ pub struct EncodeArgs {
     /// that of TOPIC-key if there is one. =key or =value encodes only that part
     #[arg(long, value_name = "PART", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "both", hide_possible_values = true)]
-    encode: Option<Parts>,
+    encode: Option<EncodedParts>,
     /// Encode values with this subject or version
     #[arg(long, value_name = "SUBJECT[:VERSION]", requires = "encode")]
-    value_schema: Option<Named>,
+    value_schema: Option<SubjectArg>,
     /// Encode keys with this subject or version
     #[arg(long, value_name = "SUBJECT[:VERSION]", requires = "encode")]
-    key_schema: Option<Named>,
+    key_schema: Option<SubjectArg>,
     /// The Protobuf message of the values [default: the schema's first]
     #[arg(long, value_name = "NAME", requires = "encode")]
     value_message: Option<String>,
@@ -38,7 +38,7 @@ pub struct EncodeArgs {
     registry: RegistryArgs,
 }
 
-/// The schemas of keys and values, in the order of `Part::BOTH`. A part without one keeps its
+/// The schemas of keys and values, in the order of `RecordPart::BOTH`. A part without one keeps its
 /// bytes.
 #[derive(Default)]
 pub struct Encoding([Option<Encoder>; 2]);
@@ -63,7 +63,7 @@ impl EncodeArgs {
         };
         let remote = self.registry.open(connect, Some(cluster))?;
         let subjects = Subjects::of(cluster, topic)?;
-        let [key, value] = Part::BOTH.map(|part| {
+        let [key, value] = RecordPart::BOTH.map(|part| {
             let encoder = self.encoder(remote.registry(), &subjects, parts, part);
             encoder.with_context(|| format!("can't encode the {}s", part.word()))
         });
@@ -74,12 +74,12 @@ impl EncodeArgs {
         &self,
         registry: Registry<'_>,
         subjects: &Subjects,
-        parts: Parts,
-        part: Part,
+        parts: EncodedParts,
+        part: RecordPart,
     ) -> Result<Option<Encoder>> {
         let (named, message) = match part {
-            Part::Key => (&self.key_schema, &self.key_message),
-            Part::Value => (&self.value_schema, &self.value_message),
+            RecordPart::Key => (&self.key_schema, &self.key_message),
+            RecordPart::Value => (&self.value_schema, &self.value_message),
         };
         let (word, is_chosen) = (part.word(), named.is_some() || message.is_some());
         match parts.has(part) {
@@ -87,7 +87,7 @@ impl EncodeArgs {
             false if is_chosen => bail!(UsageError("--encode names only the other part".into())),
             false => return Ok(None),
         }
-        let usual = Named { subject: subjects.name(part).into(), which: None };
+        let usual = SubjectArg { subject: subjects.name(part).into(), which: None };
         let named = named.as_ref().unwrap_or(&usual);
         let may_lack = parts.is_optional(part) && !is_chosen;
         let version = match registry.version(&named.subject, named.which.unwrap_or(Which::Latest)) {
@@ -102,7 +102,7 @@ impl EncodeArgs {
             }
             Err(failure) => return Err(named.explain(registry, failure)),
         };
-        let schema = registry.parse(&version.document).with_context(|| Named::of(&version))?;
+        let schema = registry.parse(&version.document).with_context(|| SubjectArg::of(&version))?;
         if message.is_some() && schema.format() != Format::Protobuf {
             let format = schema.format();
             bail!(UsageError(format!("{named} is in {format}: leave --{word}-message out")));
@@ -119,8 +119,8 @@ impl Encoding {
 
     /// Replaces the JSON in a record's key and value. Null stays null. `is_raw` says that the
     /// fields are bytes of a file, and not yet decoded as text.
-    pub fn encode(&self, entry: &mut Entry, is_raw: bool) -> Result<()> {
-        let fields = Part::BOTH.into_iter().zip([&mut entry.key, &mut entry.value]);
+    pub fn encode(&self, entry: &mut InputRecord, is_raw: bool) -> Result<()> {
+        let fields = RecordPart::BOTH.into_iter().zip([&mut entry.key, &mut entry.value]);
         for ((part, field), encoder) in fields.zip(&self.0) {
             let (Some(bytes), Some(encoder)) = (field, encoder) else { continue };
             if is_raw {
@@ -135,7 +135,7 @@ impl Encoding {
 }
 
 impl Encoder {
-    fn encode(&self, part: Part, json: &[u8]) -> Result<Vec<u8>> {
+    fn encode(&self, part: RecordPart, json: &[u8]) -> Result<Vec<u8>> {
         let encoded = self.version.encode(&self.schema, json, self.message.as_deref());
         encoded.map_err(|mismatch| {
             let word = part.word();
@@ -147,7 +147,9 @@ impl Encoder {
                 Err(error) if !json.trim_ascii_start().starts_with(b"{") => {
                     anyhow!("the {word} isn't JSON ({error}): a text needs double quotes")
                 }
-                _ => anyhow!("the {word} doesn't fit {}: {mismatch}", Named::of(&self.version)),
+                _ => {
+                    anyhow!("the {word} doesn't fit {}: {mismatch}", SubjectArg::of(&self.version))
+                }
             }
         })
     }

@@ -9,20 +9,20 @@ use serde::de::IgnoredAny;
 
 use super::ProduceArgs;
 use super::encode::Encoding;
-use super::split::{Cut, Pieces};
+use super::split::{InputSplit, Pieces};
 use crate::cli::complain;
 use crate::cli::input_file::{is_stdin, name};
 use crate::cli::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
 use crate::cli::output::human_bytes;
-use crate::cli::progress::{Progress, part_of};
+use crate::cli::progress::{ProgressLine, part_of};
 use crate::json::objects::Objects;
 
 /// A record with its place in the input.
-pub type Entry = hutong_client::produce::Entry<Origin>;
+pub type InputRecord = hutong_client::produce::OutgoingRecord<InputPlace>;
 
 /// Where in the input a record is.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Origin {
+pub struct InputPlace {
     /// An index into the command's files.
     file: usize,
     /// The number of the line, JSON object or delimited part of the input that the record comes
@@ -30,7 +30,7 @@ pub struct Origin {
     pub line: u64,
 }
 
-impl Origin {
+impl InputPlace {
     /// The words for a record's place in an error message, such as `line 3 of orders.txt`.
     pub fn describe(self, args: &ProduceArgs) -> String {
         let file = name(&args.files[self.file]);
@@ -49,11 +49,15 @@ pub fn check_files(args: &ProduceArgs) -> Result<()> {
 }
 
 /// Hands out the records of all files, up to the first one that can't be read.
-pub fn read(args: &ProduceArgs, encoding: &Encoding, mut each: impl FnMut(Entry)) -> Result<()> {
+pub fn read(
+    args: &ProduceArgs,
+    encoding: &Encoding,
+    mut each: impl FnMut(InputRecord),
+) -> Result<()> {
     let sizes = args.files.iter().map(|path| {
         Some(path.metadata().ok().filter(|metadata| metadata.is_file() && !is_stdin(path))?.len())
     });
-    let mut meter = Meter { all: sizes.sum(), read: 0, progress: Progress::new() };
+    let mut meter = Meter { all: sizes.sum(), read: 0, progress: ProgressLine::new() };
     for (file, path) in args.files.iter().enumerate() {
         let mut pieces = open(args, encoding, path, &mut meter)
             .with_context(|| format!("can't read {}", name(path)))?;
@@ -63,7 +67,7 @@ pub fn read(args: &ProduceArgs, encoding: &Encoding, mut each: impl FnMut(Entry)
                 true => pieces.take_object(),
                 false => take_plain(args, path, &mut pieces, &mut first_line),
             };
-            let origin = Origin { file, line: pieces.number };
+            let origin = InputPlace { file, line: pieces.number };
             let place = || origin.describe(args);
             let Some(mut entry) = entry.with_context(place)? else { break };
             entry.origin = origin;
@@ -80,10 +84,10 @@ fn take_plain(
     path: &Path,
     pieces: &mut Pieces<'_>,
     first_line: &mut Vec<u8>,
-) -> Result<Option<Entry>> {
+) -> Result<Option<InputRecord>> {
     while let Some(piece) = pieces.take()? {
         match pieces.number {
-            1 if cut(args) == Cut::Lines => first_line.clone_from(&piece),
+            1 if cut(args) == InputSplit::Lines => first_line.clone_from(&piece),
             2 if goes_on_as_json(first_line, &piece) => complain(&format!(
                 "{} looks like one JSON document, but each of its lines becomes a record: give \
                  --whole for one record, or pass it through jq -c '.[]' for one of each item",
@@ -113,7 +117,7 @@ struct Meter {
     /// The total size of the input in bytes. `None` if an input is a pipe or a terminal.
     all: Option<u64>,
     read: u64,
-    progress: Progress,
+    progress: ProgressLine,
 }
 
 /// An input that reports the bytes read from it to the progress line.
@@ -134,11 +138,11 @@ impl Read for Metered<'_> {
     }
 }
 
-fn cut(args: &ProduceArgs) -> Cut<'_> {
+fn cut(args: &ProduceArgs) -> InputSplit<'_> {
     match &args.delimiter {
-        Some(delimiter) => Cut::At(&delimiter.0),
-        None if args.whole => Cut::Nowhere,
-        None => Cut::Lines,
+        Some(delimiter) => InputSplit::At(&delimiter.0),
+        None if args.whole => InputSplit::Nowhere,
+        None => InputSplit::Lines,
     }
 }
 
@@ -163,9 +167,9 @@ fn is_skipped(args: &ProduceArgs, piece: &[u8]) -> bool {
 }
 
 /// Gives a record what the options say of all records, encodes it, and checks its size.
-fn complete(args: &ProduceArgs, encoding: &Encoding, entry: &mut Entry) -> Result<()> {
+fn complete(args: &ProduceArgs, encoding: &Encoding, entry: &mut InputRecord) -> Result<()> {
     entry.headers.extend_from_slice(&args.headers);
-    encoding.encode(entry, cut(args) != Cut::Lines)?;
+    encoding.encode(entry, cut(args) != InputSplit::Lines)?;
     entry.headers.extend(super::for_queues::headers(args));
     if !args.keep_partitions {
         entry.partition = args.partition;
@@ -178,7 +182,7 @@ fn complete(args: &ProduceArgs, encoding: &Encoding, entry: &mut Entry) -> Resul
     Ok(())
 }
 
-fn plain_entry(args: &ProduceArgs, mut value: Vec<u8>) -> Result<Entry> {
+fn plain_entry(args: &ProduceArgs, mut value: Vec<u8>) -> Result<InputRecord> {
     let mut key = args.key.clone().map(String::into_bytes);
     if let Some(separator) = args.key_separator.as_ref().map(|separator| &separator.0) {
         let at = value.windows(separator.len()).position(|window| window == separator);
@@ -190,5 +194,5 @@ fn plain_entry(args: &ProduceArgs, mut value: Vec<u8>) -> Result<Entry> {
         value.drain(..at + separator.len());
     }
     let value = Some(value).filter(|value| !(args.tombstones && value.is_empty()));
-    Ok(Entry { key, value, ..Entry::default() })
+    Ok(InputRecord { key, value, ..InputRecord::default() })
 }

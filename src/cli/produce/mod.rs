@@ -35,11 +35,11 @@ use super::{complain, nearest};
 use encode::EncodeArgs;
 use hutong_client::cluster::ConnectArgs;
 use hutong_client::produce::{SendOptions, Sender};
-use hutong_client::records::leaders::Leaders;
+use hutong_client::records::leaders::PartitionLeaders;
 use hutong_protocol::kafka::record_batch::NewHeader;
 use hutong_protocol::model::units::duration;
-use queue::Queue;
-use receipts::Printer;
+use queue::InputQueue;
+use receipts::ReceiptPrinter;
 
 #[derive(Debug, Args)]
 #[command(
@@ -137,11 +137,11 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     let options =
         SendOptions { topic, needed_partition: args.partition, codec: args.compression as u8 };
     let retry_timeout = args.retry.retry_timeout(Arc::default());
-    let printer = Printer { args: &args, print_offsets: args.print_offsets };
+    let printer = ReceiptPrinter { args: &args, print_offsets: args.print_offsets };
     let mut cluster = args.connect.connect()?;
     let encoding = args.encode.prepare(topic, &args.connect, &mut cluster)?;
     for_queues::check_priority(&args, &mut cluster).with_context(failed)?;
-    let is_new = matches!(Leaders::find(&mut cluster, topic, false), Ok(None));
+    let is_new = matches!(PartitionLeaders::find(&mut cluster, topic, false), Ok(None));
     let question = is_new.then(|| nearest::topic(&mut cluster, std::slice::from_ref(topic)));
     if let Some(question) = question.filter(|question| !question.is_empty()) {
         complain(&format!("topic {topic} doesn't exist yet{question}"));
@@ -152,7 +152,7 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     if std::io::stdin().is_terminal() && args.files.iter().any(|file| is_stdin(file)) {
         complain(&format!("type the records for topic {topic}; Ctrl-D ends"));
     }
-    let queue = Arc::new(Queue::default());
+    let queue = Arc::new(InputQueue::default());
     let filled = Arc::clone(&queue);
     let options = Arc::clone(&args);
     std::thread::Builder::new()

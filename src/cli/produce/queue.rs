@@ -4,28 +4,28 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Result;
 
-use super::input::Entry;
+use super::input::InputRecord;
 use crate::cli::limits::CONSOLE_QUEUE_BYTES_MAX;
 
 /// Records that are read and not yet sent. Unlike a channel, it is bounded by their bytes.
 #[derive(Default)]
-pub struct Queue {
-    state: Mutex<State>,
+pub struct InputQueue {
+    state: Mutex<InputQueueState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct State {
-    entries: Vec<Entry>,
+struct InputQueueState {
+    entries: Vec<InputRecord>,
     bytes: usize,
     end: Option<Result<()>>,
 }
 
-impl Queue {
+impl InputQueue {
     /// Adds a record, after waiting for room.
-    pub fn push(&self, entry: Entry) {
+    pub fn push(&self, entry: InputRecord) {
         let mut state = self.when(|state| state.bytes < CONSOLE_QUEUE_BYTES_MAX);
-        state.bytes += size_of::<Entry>() + entry.bytes();
+        state.bytes += size_of::<InputRecord>() + entry.bytes();
         state.entries.push(entry);
         if state.entries.len() == 1 {
             self.changed.notify_all();
@@ -39,7 +39,7 @@ impl Queue {
     }
 
     /// Waits for records and takes them all. `None` or the input's error follows the last one.
-    pub fn take(&self) -> Result<Option<Vec<Entry>>> {
+    pub fn take(&self) -> Result<Option<Vec<InputRecord>>> {
         let mut state = self.when(|state| !state.entries.is_empty() || state.end.is_some());
         if state.entries.is_empty() {
             return state.end.replace(Ok(())).transpose().map(|_| None);
@@ -49,7 +49,7 @@ impl Queue {
         Ok(Some(std::mem::take(&mut state.entries)))
     }
 
-    fn when(&self, holds: impl Fn(&State) -> bool) -> MutexGuard<'_, State> {
+    fn when(&self, holds: impl Fn(&InputQueueState) -> bool) -> MutexGuard<'_, InputQueueState> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         self.changed
             .wait_while(state, |state| !holds(state))

@@ -1,29 +1,29 @@
 //! Names records by their place in the input, and prints their offsets if the user wants them.
 
 use super::ProduceArgs;
-use super::input::Origin;
+use super::input::InputPlace;
 use crate::cli::complain;
 use crate::cli::output::{StdoutClosed, print};
 use hutong_client::produce::Receipts;
 
 /// Receives the producer's acknowledgements, and prints the records' offsets for `--print-offsets`.
-pub struct Printer<'a> {
+pub struct ReceiptPrinter<'a> {
     pub args: &'a ProduceArgs,
     pub print_offsets: bool,
 }
 
-impl Receipts for Printer<'_> {
-    type Origin = Origin;
+impl Receipts for ReceiptPrinter<'_> {
+    type Origin = InputPlace;
 
-    fn describe(&self, origin: &Origin) -> String {
+    fn describe(&self, origin: &InputPlace) -> String {
         origin.describe(self.args)
     }
 
-    fn acknowledged(&mut self, origins: &[Origin], partition: i32, base_offset: i64) {
+    fn acknowledged(&mut self, origins: &[InputPlace], partition: i32, base_offset: i64) {
         if !self.print_offsets {
             return;
         }
-        let line = |(origin, delta): (&Origin, i64)| {
+        let line = |(origin, delta): (&InputPlace, i64)| {
             let offset = if base_offset < 0 { -1 } else { base_offset.saturating_add(delta) };
             format!("{} {partition} {offset}\n", origin.line)
         };

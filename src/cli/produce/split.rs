@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use anyhow::{Result, ensure};
 
-use super::input::Entry;
+use super::input::InputRecord;
 use super::utf16;
 use crate::cli::output::human_bytes;
 use crate::json;
@@ -16,7 +16,7 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// Where the input of `hutong produce` is cut into pieces, each of which becomes a record.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Cut<'a> {
+pub enum InputSplit<'a> {
     /// Each record ends at the end of a line, which is LF or CR LF.
     Lines,
     /// Each record ends at this delimiter.
@@ -28,7 +28,7 @@ pub enum Cut<'a> {
 /// A reader that cuts an input into the pieces that become records.
 pub struct Pieces<'a> {
     input: BufReader<Box<dyn Read + 'a>>,
-    cut: Cut<'a>,
+    cut: InputSplit<'a>,
     bytes_max: usize,
     /// Whether the input has ended. It isn't read again then, because a terminal would wait for
     /// more.
@@ -44,11 +44,11 @@ impl<'a> Pieces<'a> {
     /// bytes will be an error.
     pub fn new(
         input: Box<dyn Read + 'a>,
-        cut: Cut<'a>,
+        cut: InputSplit<'a>,
         bytes_max: usize,
         objects: Objects,
     ) -> io::Result<Pieces<'a>> {
-        let is_text = cut == Cut::Lines;
+        let is_text = cut == InputSplit::Lines;
         let input = if is_text { utf16::decoded_if_marked(input)? } else { input };
         let input = BufReader::with_capacity(READ_BYTES, input);
         Ok(Pieces { input, cut, bytes_max, has_ended: false, is_first: true, objects, number: 0 })
@@ -61,20 +61,29 @@ impl<'a> Pieces<'a> {
         }
         self.number += 1;
         let piece = match self.cut {
-            Cut::Lines => self.line()?,
-            Cut::At(delimiter) => self.until(delimiter)?,
-            Cut::Nowhere => return self.until(b"").map(Some),
+            InputSplit::Lines => self.line()?,
+            InputSplit::At(delimiter) => self.until(delimiter)?,
+            InputSplit::Nowhere => return self.until(b"").map(Some),
         };
         Ok(Some(piece).filter(|piece| !(self.has_ended && piece.is_empty())))
     }
 
     /// The record of the next JSON object, for an input of such objects. They may stand in arrays.
-    pub fn take_object(&mut self) -> Result<Option<Entry>> {
+    pub fn take_object(&mut self) -> Result<Option<InputRecord>> {
         let entry = self.objects.take(&mut self.input, self.bytes_max);
         self.number = self.objects.line();
-        Ok(entry?.map(|json::Entry { key, value, headers, timestamp, partition, origin: () }| {
-            Entry { key, value, headers, timestamp, partition, origin: Default::default() }
-        }))
+        Ok(entry?.map(
+            |json::JsonRecord { key, value, headers, timestamp, partition, origin: () }| {
+                InputRecord {
+                    key,
+                    value,
+                    headers,
+                    timestamp,
+                    partition,
+                    origin: Default::default(),
+                }
+            },
+        ))
     }
 
     fn line(&mut self) -> Result<Vec<u8>> {

@@ -11,11 +11,11 @@ use ureq::http::Method;
 
 use super::end_with_verdict;
 use super::file::FileArgs;
-use super::names::{self, Named, is_no_subject};
+use super::names::{self, SubjectArg, is_no_subject};
 use crate::cli::input_file;
 use crate::cli::output::print_as;
 use crate::cli::registry::Remote;
-use crate::schemas::{Failure, in_path};
+use crate::schemas::{RegistryFailure, in_path};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -45,7 +45,7 @@ pub struct CheckArgs {
 }
 
 #[derive(Deserialize)]
-struct Verdict {
+struct CompatibilityVerdict {
     is_compatible: bool,
     messages: Option<Vec<String>>,
 }
@@ -55,7 +55,7 @@ pub fn run(remote: &Remote, args: &CheckArgs) -> Result<()> {
     let (registry, subject, name) =
         (remote.registry(), &args.subject, input_file::name(&args.file));
     let document = args.described.read(registry, subject, &args.file)?;
-    let named = Named { subject: subject.clone(), which: None };
+    let named = SubjectArg { subject: subject.clone(), which: None };
     // A registry calls any schema compatible with a missing subject, so a misspelt one would pass.
     let numbers = match registry.versions(subject, false) {
         Err(failure) if is_no_subject(&failure) && args.allow_new => Vec::new(),
@@ -67,14 +67,17 @@ pub fn run(remote: &Remote, args: &CheckArgs) -> Result<()> {
     let (verdict, words) = if numbers.is_empty() {
         let invalid = || format!("{name} isn't valid");
         registry.parse(&document).with_context(invalid)?.validate().with_context(invalid)?;
-        (Verdict { is_compatible: true, messages: None }, format!("is valid, and {named} is new"))
+        (
+            CompatibilityVerdict { is_compatible: true, messages: None },
+            format!("is valid, and {named} is new"),
+        )
     } else {
         let verdict = ask(remote, subject, &numbers, &document.to_json())
             .with_context(|| format!("can't check {name} against {named}"))?;
         let verb = if verdict.is_compatible { "is" } else { "isn't" };
         (verdict, format!("{verb} compatible with {named}"))
     };
-    let Verdict { is_compatible, messages } = verdict;
+    let CompatibilityVerdict { is_compatible, messages } = verdict;
     let reasons = messages.unwrap_or_default();
     let printed = print_as(
         args.json,
@@ -89,13 +92,22 @@ pub fn run(remote: &Remote, args: &CheckArgs) -> Result<()> {
 
 /// Asks the registry about all versions that the subject's level names. One that can only compare
 /// with a single version is asked about each.
-fn ask(remote: &Remote, subject: &str, numbers: &[i32], body: &Value) -> Result<Verdict, Failure> {
+fn ask(
+    remote: &Remote,
+    subject: &str,
+    numbers: &[i32],
+    body: &Value,
+) -> Result<CompatibilityVerdict, RegistryFailure> {
     let against = |version: &str| {
         let path = format!("/compatibility/subjects/{}/versions{version}", in_path(subject));
-        remote.send::<Verdict>(Method::POST, &format!("{path}?verbose=true"), Some(body))
+        remote.send::<CompatibilityVerdict>(
+            Method::POST,
+            &format!("{path}?verbose=true"),
+            Some(body),
+        )
     };
     match against("") {
-        Err(Failure::Refused { status: 404 | 405, .. }) => {}
+        Err(RegistryFailure::Refused { status: 404 | 405, .. }) => {}
         verdict => return verdict,
     }
     let level = remote.registry().compatibility(Some(subject))?.level;
@@ -106,5 +118,5 @@ fn ask(remote: &Remote, subject: &str, numbers: &[i32], body: &Value) -> Result<
             return Ok(verdict);
         }
     }
-    Ok(Verdict { is_compatible: true, messages: None })
+    Ok(CompatibilityVerdict { is_compatible: true, messages: None })
 }

@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 use ureq::http::Method;
 
 use super::list::live_numbers;
-use super::names::Named;
+use super::names::SubjectArg;
 use crate::cli::confirm;
 use crate::cli::output::{plural, print};
 use crate::cli::registry::Remote;
@@ -23,10 +23,10 @@ use crate::schemas::{Which, in_path};
                   hutong schema delete orders-value:3\n  \
                   hutong schema delete orders-value --purge --execute"
 )]
-pub struct DeleteArgs {
+pub struct SchemaDeleteArgs {
     /// The subject; without a version, all its versions are deleted
     #[arg(value_name = "SUBJECT[:VERSION]")]
-    named: Named,
+    named: SubjectArg,
     /// Also forget the schemas, if no other version has them: their records can't be read any more
     #[arg(long)]
     purge: bool,
@@ -36,11 +36,11 @@ pub struct DeleteArgs {
 }
 
 /// Deletes softly, and with `--purge` then for good, as the registry requires.
-pub fn run(remote: &Remote, args: &DeleteArgs) -> Result<()> {
+pub fn run(remote: &Remote, args: &SchemaDeleteArgs) -> Result<()> {
     let (registry, mut named) = (remote.registry(), args.named.clone());
     // What the user confirms is what is deleted, even if a new version arrives meanwhile.
     if named.which == Some(Which::Latest) {
-        named = Named::of(&named.fetch(registry)?);
+        named = SubjectArg::of(&named.fetch(registry)?);
     }
     let is_meant = |number: &i32| named.which.is_none_or(|which| which == Which::Number(*number));
     let chosen = || -> Result<Vec<i32>> {

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::end_with_verdict;
 use super::file::FileArgs;
-use super::names::{self, Named};
+use super::names::{self, SubjectArg};
 use super::show::{print_text, references};
 use crate::cli::input_file;
 use crate::schemas::{Document, Registry, Version, Which, diff};
@@ -77,7 +77,7 @@ impl Side {
 
 /// Prints the lines that differ, and then both verdicts.
 pub fn run(registry: Registry<'_>, args: &DiffArgs) -> Result<()> {
-    let named = |which| Named { subject: args.subject.clone(), which };
+    let named = |which| SubjectArg { subject: args.subject.clone(), which };
     let (old, new) = match &args.file {
         Some(path) => {
             let document = args.described.read(registry, &args.subject, path)?;
@@ -103,7 +103,7 @@ pub fn run(registry: Registry<'_>, args: &DiffArgs) -> Result<()> {
 }
 
 fn version_before(registry: Registry<'_>, version: &Version) -> Result<Which> {
-    let named = Named { subject: version.subject.clone(), which: None };
+    let named = SubjectArg { subject: version.subject.clone(), which: None };
     let numbers = named.numbers(registry, false)?;
     let before = numbers.into_iter().rfind(|number| *number < version.version);
     let lone = || format!("{named} has only one version: compare it with a file by --file");

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
-use super::names::{Named, is_no_subject};
+use super::names::{SubjectArg, is_no_subject};
 use crate::cli::input_file::{self, name};
 use crate::cli::output::human_bytes;
 use crate::schemas::{Document, Reference, Registry, Which};
@@ -29,7 +29,7 @@ pub struct FileArgs {
     /// import, or a $ref; the default version is the latest; may be given again for others
     #[arg(short, long = "reference", value_name = "NAME=SUBJECT[:VERSION]", requires = "file")]
     #[arg(value_parser = reference)]
-    references: Vec<(String, Named)>,
+    references: Vec<(String, SubjectArg)>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -39,7 +39,7 @@ enum Language {
     Json,
 }
 
-fn reference(text: &str) -> Result<(String, Named), &'static str> {
+fn reference(text: &str) -> Result<(String, SubjectArg), &'static str> {
     let parts = text.rsplit_once('=').filter(|(name, _)| !name.is_empty());
     let (name, named) =
         parts.ok_or("write it like shop.Address=address, or money.proto=money:2")?;

@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::json;
 
-use super::names::{self, Named};
+use super::names::{self, SubjectArg};
 use crate::cli::complain;
 use crate::cli::output::{print, print_json_array, table};
 use crate::schemas::{Registry, Version, Which};
@@ -19,7 +19,7 @@ use hutong_protocol::model::text::printable;
                   hutong schema list\n  \
                   hutong schema list orders-value --deleted"
 )]
-pub struct ListArgs {
+pub struct SchemaListArgs {
     /// The subject whose versions to list
     #[arg(value_parser = names::subject)]
     subject: Option<String>,
@@ -31,19 +31,19 @@ pub struct ListArgs {
     json: bool,
 }
 
-struct Row {
+struct VersionRow {
     version: Version,
     is_deleted: bool,
 }
 
 /// Prints a row for each subject, or for each version of one.
-pub fn run(registry: Registry<'_>, args: &ListArgs) -> Result<()> {
+pub fn run(registry: Registry<'_>, args: &SchemaListArgs) -> Result<()> {
     let rows = match &args.subject {
         Some(subject) => versions(registry, subject, args.deleted)?,
         None => subjects(registry, args.deleted).context("can't list the subjects")?,
     };
     if args.json {
-        return print_json_array(rows.iter().map(|Row { version, is_deleted }| {
+        return print_json_array(rows.iter().map(|VersionRow { version, is_deleted }| {
             json!({
                 "subject": version.subject,
                 "version": version.version,
@@ -57,7 +57,7 @@ pub fn run(registry: Registry<'_>, args: &ListArgs) -> Result<()> {
         complain("there is no subject to list: 'hutong schema register' makes one");
         return Ok(());
     }
-    let cells = rows.iter().map(|Row { version, is_deleted }| {
+    let cells = rows.iter().map(|VersionRow { version, is_deleted }| {
         let Version { subject, version, id, document } = version;
         let format = document.format.to_string();
         let cells = [printable(subject), version.to_string(), id.to_string(), format];
@@ -66,30 +66,33 @@ pub fn run(registry: Registry<'_>, args: &ListArgs) -> Result<()> {
     print(&table(0, &["SUBJECT", "VERSION", "ID", "FORMAT"], cells))
 }
 
-fn subjects(registry: Registry<'_>, with_deleted: bool) -> Result<Vec<Row>> {
+fn subjects(registry: Registry<'_>, with_deleted: bool) -> Result<Vec<VersionRow>> {
     let live = registry.latest_versions()?.into_iter();
-    let mut rows = Vec::from_iter(live.map(|version| Row { version, is_deleted: false }));
+    let mut rows = Vec::from_iter(live.map(|version| VersionRow { version, is_deleted: false }));
     let mut deleted = if with_deleted { registry.subjects(true)? } else { Vec::new() };
     deleted.retain(|name| rows.binary_search_by(|row| row.version.subject.cmp(name)).is_err());
     for subject in &deleted {
         if let Some(&last) = registry.versions(subject, true)?.last() {
             let version = registry.version_even_if_deleted(subject, last)?;
-            rows.push(Row { version, is_deleted: true });
+            rows.push(VersionRow { version, is_deleted: true });
         }
     }
     rows.sort_by(|left, right| left.version.subject.cmp(&right.version.subject));
     Ok(rows)
 }
 
-fn versions(registry: Registry<'_>, subject: &str, with_deleted: bool) -> Result<Vec<Row>> {
-    let named = Named { subject: subject.to_owned(), which: None };
+fn versions(registry: Registry<'_>, subject: &str, with_deleted: bool) -> Result<Vec<VersionRow>> {
+    let named = SubjectArg { subject: subject.to_owned(), which: None };
     let numbers = named.numbers(registry, with_deleted)?;
     let live = if with_deleted { live_numbers(registry, subject)? } else { numbers.clone() };
     let row = |&number: &i32| {
         let version = registry.version_even_if_deleted(subject, number).with_context(|| {
-            format!("can't read {}", Named { which: Some(Which::Number(number)), ..named.clone() })
+            format!(
+                "can't read {}",
+                SubjectArg { which: Some(Which::Number(number)), ..named.clone() }
+            )
         })?;
-        Ok(Row { version, is_deleted: live.binary_search(&number).is_err() })
+        Ok(VersionRow { version, is_deleted: live.binary_search(&number).is_err() })
     };
     numbers.iter().map(row).collect()
 }

@@ -47,12 +47,12 @@ pub struct SchemaArgs {
 
 #[derive(Debug, Subcommand)]
 enum SchemaCommand {
-    List(list::ListArgs),
+    List(list::SchemaListArgs),
     Show(show::ShowArgs),
     Register(register::RegisterArgs),
     Diff(diff::DiffArgs),
     Check(check::CheckArgs),
-    Delete(delete::DeleteArgs),
+    Delete(delete::SchemaDeleteArgs),
     Compatibility(settings::CompatibilityArgs),
     Mode(settings::ModeArgs),
     Adopt(adopt::AdoptArgs),

@@ -6,56 +6,59 @@ use std::str::FromStr;
 use anyhow::{Error, Result, anyhow};
 use clap::ValueEnum;
 
-use crate::schemas::{Failure, Registry, Version, Which};
+use crate::schemas::{Registry, RegistryFailure, Version, Which};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::words::nearest;
-use hutong_schema::wire::Part;
+use hutong_schema::wire::RecordPart;
 
 /// The registry's error code for a subject that it lacks.
 const NO_SUBJECT: i64 = 40401;
 
 /// The parts of each record that are encoded or decoded.
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
-pub enum Parts {
+pub enum EncodedParts {
     Both,
     Key,
     Value,
 }
 
-impl Parts {
-    pub fn has(self, part: Part) -> bool {
-        !matches!((self, part), (Parts::Key, Part::Value) | (Parts::Value, Part::Key))
+impl EncodedParts {
+    pub fn has(self, part: RecordPart) -> bool {
+        !matches!(
+            (self, part),
+            (EncodedParts::Key, RecordPart::Value) | (EncodedParts::Value, RecordPart::Key)
+        )
     }
 
     /// Whether this part may have no schema. Most topics have plain text in their keys.
-    pub fn is_optional(self, part: Part) -> bool {
-        (self, part) == (Parts::Both, Part::Key)
+    pub fn is_optional(self, part: RecordPart) -> bool {
+        (self, part) == (EncodedParts::Both, RecordPart::Key)
     }
 }
 
 /// `SUBJECT` or `SUBJECT:VERSION`. A subject may have colons itself, so only a number or `latest`
 /// after the last one is a version.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Named {
+pub struct SubjectArg {
     pub subject: String,
     pub which: Option<Which>,
 }
 
-impl FromStr for Named {
+impl FromStr for SubjectArg {
     type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<Named, &'static str> {
+    fn from_str(text: &str) -> Result<SubjectArg, &'static str> {
         let is_version = |(_, end): &(&str, &str)| {
             *end == "latest" || !end.is_empty() && end.bytes().all(|byte| byte.is_ascii_digit())
         };
         Ok(match text.rsplit_once(':').filter(is_version) {
-            Some((name, end)) => Named { subject: subject(name)?, which: Some(version(end)?) },
-            None => Named { subject: subject(text)?, which: None },
+            Some((name, end)) => SubjectArg { subject: subject(name)?, which: Some(version(end)?) },
+            None => SubjectArg { subject: subject(text)?, which: None },
         })
     }
 }
 
-impl fmt::Display for Named {
+impl fmt::Display for SubjectArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(Which::Number(number)) = self.which {
             write!(f, "version {number} of ")?;
@@ -64,10 +67,10 @@ impl fmt::Display for Named {
     }
 }
 
-impl Named {
+impl SubjectArg {
     /// A version that is known by its number.
-    pub fn of(version: &Version) -> Named {
-        Named { subject: version.subject.clone(), which: Some(Which::Number(version.version)) }
+    pub fn of(version: &Version) -> SubjectArg {
+        SubjectArg { subject: version.subject.clone(), which: Some(Which::Number(version.version)) }
     }
 
     /// Fetches the version, or the latest one if none is named.
@@ -83,7 +86,7 @@ impl Named {
     }
 
     /// The error of a request about this version. For a missing subject, it names a similar one.
-    pub fn explain(&self, registry: Registry<'_>, failure: Failure) -> Error {
+    pub fn explain(&self, registry: Registry<'_>, failure: RegistryFailure) -> Error {
         if !is_no_subject(&failure) {
             return Error::new(failure).context(format!("can't read {self}"));
         }
@@ -99,8 +102,8 @@ impl Named {
 
 /// Whether a request has failed because the registry lacks its subject. A wrong URL gives a 404,
 /// too, but not this code.
-pub fn is_no_subject(failure: &Failure) -> bool {
-    matches!(failure, Failure::Refused { code: NO_SUBJECT, .. })
+pub fn is_no_subject(failure: &RegistryFailure) -> bool {
+    matches!(failure, RegistryFailure::Refused { code: NO_SUBJECT, .. })
 }
 
 /// Parses the name of a subject. Some names would lead to another resource in a URL.
@@ -132,10 +135,10 @@ mod tests {
             (":.team:a", ":.team:a", None),
             ("a:1:latest", "a:1", Some(Which::Latest)),
         ] {
-            assert_eq!(text.parse(), Ok(Named { subject: subject.into(), which }));
+            assert_eq!(text.parse(), Ok(SubjectArg { subject: subject.into(), which }));
         }
         for text in ["", "..", ":1", "a:0", "a:99999999999"] {
-            assert!(text.parse::<Named>().is_err(), "{text}");
+            assert!(text.parse::<SubjectArg>().is_err(), "{text}");
         }
     }
 }

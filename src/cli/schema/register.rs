@@ -52,7 +52,7 @@ pub struct RegisterArgs {
 
 /// The answer to a registration or a look-up. Most registries only name the version in the latter.
 #[derive(Deserialize)]
-struct Found {
+struct Registration {
     id: u32,
     version: Option<i32>,
 }
@@ -63,7 +63,8 @@ pub fn run(remote: &Remote, args: &RegisterArgs) -> Result<()> {
     let mut body = args.described.read(remote.registry(), subject, &args.file)?.to_json();
     let path = format!("/subjects/{}", in_path(subject));
     let query = if args.normalize { "?normalize=true" } else { "" };
-    let look_up = |body| remote.send::<Found>(Method::POST, &format!("{path}{query}"), Some(body));
+    let look_up =
+        |body| remote.send::<Registration>(Method::POST, &format!("{path}{query}"), Some(body));
     // The look-ups only improve the report, so they may fail.
     let without_numbers = body.clone();
     let before = look_up(&without_numbers).ok();
@@ -73,7 +74,7 @@ pub fn run(remote: &Remote, args: &RegisterArgs) -> Result<()> {
         }
     }
     let made = remote.send(Method::POST, &format!("{path}/versions{query}"), Some(&body));
-    let Found { id, version } = made.with_context(|| {
+    let Registration { id, version } = made.with_context(|| {
         format!("can't register {} in subject {subject}", input_file::name(&args.file))
     })?;
     let version = version.or_else(|| look_up(&without_numbers).ok()?.version);

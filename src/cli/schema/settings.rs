@@ -42,7 +42,7 @@ const LEVELS: [&str; 7] = [
 )]
 pub struct CompatibilityArgs {
     #[command(flatten)]
-    target: Target,
+    target: SettingOwner,
     /// The level to set
     #[arg(long, value_name = "LEVEL", ignore_case = true, conflicts_with = "unset")]
     #[arg(value_parser = PossibleValuesParser::new(LEVELS))]
@@ -66,7 +66,7 @@ pub struct CompatibilityArgs {
 )]
 pub struct ModeArgs {
     #[command(flatten)]
-    target: Target,
+    target: SettingOwner,
     /// The mode to set
     #[arg(long, value_name = "MODE", ignore_case = true, conflicts_with = "unset")]
     #[arg(requires = "whose")]
@@ -80,7 +80,7 @@ pub struct ModeArgs {
 // Whose setting is meant. A change must name it, so that a forgotten subject doesn't change all.
 // This is no doc comment, because clap would show it instead of the command's own description.
 #[derive(Debug, Args)]
-struct Target {
+struct SettingOwner {
     /// The subject
     #[arg(value_parser = names::subject, group = "whose")]
     subject: Option<String>,
@@ -100,7 +100,7 @@ struct Mode {
     mode: String,
 }
 
-impl Target {
+impl SettingOwner {
     /// The path of the setting below `root`, which is `/config` or `/mode`.
     fn path(&self, root: &str) -> String {
         let below = self.subject.as_ref().map(|subject| format!("/{}", in_path(subject)));

@@ -7,12 +7,12 @@ use clap::Args;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::names::Named;
+use super::names::SubjectArg;
 use crate::cli::complain;
 use crate::cli::escapes::put_harmless;
 use crate::cli::output::{print, print_json};
 use crate::schemas::{Document, Reference, Registry, name_in_words};
-use hutong_schema::wire::Name;
+use hutong_schema::wire::SchemaName;
 
 #[derive(Debug, Args)]
 #[command(
@@ -27,18 +27,18 @@ use hutong_schema::wire::Name;
 pub struct ShowArgs {
     /// The subject; the default version is the latest
     #[arg(value_name = "SUBJECT[:VERSION]", required_unless_present = "id")]
-    named: Option<Named>,
+    named: Option<SubjectArg>,
     /// Print the schema with this id or GUID
     #[arg(long, conflicts_with = "named", value_parser = id_or_guid)]
-    id: Option<Name>,
+    id: Option<SchemaName>,
     /// Print JSON, with the schema's text as the registry has it
     #[arg(long)]
     json: bool,
 }
 
-fn id_or_guid(text: &str) -> Result<Name, &'static str> {
-    let guid = || Uuid::try_parse(text).ok().map(|guid| Name::Guid(guid.into_bytes()));
-    text.parse().ok().map(Name::Id).or_else(guid).ok_or("write a number, or a GUID")
+fn id_or_guid(text: &str) -> Result<SchemaName, &'static str> {
+    let guid = || Uuid::try_parse(text).ok().map(|guid| SchemaName::Guid(guid.into_bytes()));
+    text.parse().ok().map(SchemaName::Id).or_else(guid).ok_or("write a number, or a GUID")
 }
 
 /// Prints a version of a subject, or the schema of an id.
@@ -46,7 +46,7 @@ pub fn run(registry: Registry<'_>, args: &ShowArgs) -> Result<()> {
     let (document, title, mut facts) = match (&args.named, args.id) {
         (Some(named), _) => {
             let found = named.fetch(registry)?;
-            let title = format!("{} has id {}, and", Named::of(&found), found.id);
+            let title = format!("{} has id {}, and", SubjectArg::of(&found), found.id);
             let (subject, version, id) = (found.subject, found.version, found.id);
             (found.document, title, json!({ "subject": subject, "version": version, "id": id }))
         }
@@ -55,8 +55,8 @@ pub fn run(registry: Registry<'_>, args: &ShowArgs) -> Result<()> {
             let title = format!("schema {}", name_in_words(name));
             let document = registry.by_name(name).with_context(|| format!("can't read {title}"))?;
             let facts = match name {
-                Name::Id(id) => json!({ "id": id }),
-                Name::Guid(_) => json!({ "guid": name_in_words(name) }),
+                SchemaName::Id(id) => json!({ "id": id }),
+                SchemaName::Guid(_) => json!({ "guid": name_in_words(name) }),
             };
             (document, title, facts)
         }

@@ -29,17 +29,17 @@ pub struct Snapshot {
 }
 
 #[derive(Deserialize)]
-struct Answer {
+struct MetricsAnswer {
     metrics: BTreeMap<String, Metric>,
 }
 
 #[derive(Deserialize)]
 struct Metric {
-    samples: Vec<Sample>,
+    samples: Vec<MetricSample>,
 }
 
 #[derive(Deserialize)]
-struct Sample {
+struct MetricSample {
     labels: BTreeMap<String, String>,
     #[serde(default)]
     value: f64,
@@ -55,7 +55,7 @@ impl Snapshot {
     pub fn ask(at: &Endpoint) -> Result<Snapshot> {
         let taken = Instant::now();
         let body = get(at, "/snapshot.json")?;
-        let answer: Answer = serde_json::from_slice(&body)
+        let answer: MetricsAnswer = serde_json::from_slice(&body)
             .map_err(|error| anyhow!("{at} did not answer as a broker does: {error}"))?;
         Ok(Snapshot { taken, metrics: answer.metrics })
     }
@@ -63,7 +63,7 @@ impl Snapshot {
     /// Reads the metrics from the body of a response.
     #[cfg(test)]
     pub fn from_json(body: &str) -> Snapshot {
-        let answer: Answer = serde_json::from_str(body).unwrap();
+        let answer: MetricsAnswer = serde_json::from_str(body).unwrap();
         Snapshot { taken: Instant::now(), metrics: answer.metrics }
     }
 
@@ -71,7 +71,7 @@ impl Snapshot {
         &'a self,
         family: &Family,
         labels: &'a [(&'a str, &'a str)],
-    ) -> impl Iterator<Item = &'a Sample> {
+    ) -> impl Iterator<Item = &'a MetricSample> {
         let samples = self.metrics.get(family.name).map_or(&[][..], |metric| &metric.samples);
         samples.iter().filter(move |sample| {
             labels

@@ -10,7 +10,7 @@ use hutong_client::connection::code_of;
 use hutong_client::topic::change::delete;
 use hutong_client::topic::trash::{crowded_node, trash};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::trash_fields::{Deletion, Fate};
+use hutong_protocol::kafka::trash_fields::{Deletion, TopicFate};
 use hutong_protocol::limits::TRASH_DISK_PERCENT;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units::setting_with_unit;
@@ -26,7 +26,7 @@ use hutong_protocol::model::units::setting_with_unit;
                   hutong topic delete orders payments --if-exists\n  \
                   hutong topic delete orders --purge"
 )]
-pub struct DeleteArgs {
+pub struct TopicDeleteArgs {
     /// The topics' names
     #[arg(required = true, value_name = "NAME")]
     pub names: Vec<String>,
@@ -41,21 +41,21 @@ pub struct DeleteArgs {
 /// Deletes the topics of a node that is given up, without a way back and without waiting for that
 /// node. Fails if one couldn't be deleted.
 pub fn delete_for_good(cluster: &mut Cluster, names: Vec<String>) -> Result<()> {
-    delete_as(cluster, &DeleteArgs { names, if_exists: false, purge: true }, Deletion::Forced)
+    delete_as(cluster, &TopicDeleteArgs { names, if_exists: false, purge: true }, Deletion::Forced)
 }
 
 /// Deletes each topic that can be deleted. Fails if one couldn't be.
-pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> Result<()> {
+pub fn run(cluster: &mut Cluster, args: &TopicDeleteArgs) -> Result<()> {
     delete_as(cluster, args, if args.purge { Deletion::Final } else { Deletion::Usual })
 }
 
-fn delete_as(cluster: &mut Cluster, args: &DeleteArgs, kind: Deletion) -> Result<()> {
+fn delete_as(cluster: &mut Cluster, args: &TopicDeleteArgs, kind: Deletion) -> Result<()> {
     let (mut failures, mut is_any_kept) = (Vec::new(), false);
     for (name, outcome) in delete(cluster, &args.names, kind)? {
         let name = printable(&name);
         match outcome {
             Ok(fate) => {
-                is_any_kept |= matches!(fate, Some(Fate::Kept { .. }));
+                is_any_kept |= matches!(fate, Some(TopicFate::Kept { .. }));
                 print(&format!("topic {name} deleted{}\n", way_back(&name, fate, args.purge)))?;
             }
             Err(why)
@@ -81,17 +81,17 @@ fn delete_as(cluster: &mut Cluster, args: &DeleteArgs, kind: Deletion) -> Result
 }
 
 /// The end of the line that says that a topic is deleted.
-pub fn way_back(name: &str, fate: Option<Fate>, is_purged: bool) -> String {
+pub fn way_back(name: &str, fate: Option<TopicFate>, is_purged: bool) -> String {
     match fate {
-        Some(Fate::Kept { ms }) => {
+        Some(TopicFate::Kept { ms }) => {
             let time = setting_with_unit("hutong.trash.ms", &ms.to_string());
             let time = time.unwrap_or_else(|| format!("{ms}ms"));
             format!(": 'hutong topic undelete {name}' brings it back within {time}")
         }
-        Some(Fate::NoTrash) if !is_purged => {
+        Some(TopicFate::NoTrash) if !is_purged => {
             " for good: the cluster only gets a trash with 'hutong cluster upgrade'".to_owned()
         }
-        Some(Fate::Gone) if !is_purged => " for good, as hutong.trash.ms says".to_owned(),
+        Some(TopicFate::Gone) if !is_purged => " for good, as hutong.trash.ms says".to_owned(),
         _ => " for good".to_owned(),
     }
 }

@@ -10,11 +10,11 @@ use kafka_protocol::messages::metadata_response::{
 };
 use serde_json::{Value, json};
 
-use crate::cli::client_cmd::{Producer, producers_to_json, producers_to_text};
+use crate::cli::client_cmd::{ProducingClient, producers_to_json, producers_to_text};
 use crate::cli::complain;
 use crate::cli::output::{human_bytes, or_dash, plural, print, print_each, table};
 use crate::cli::settings;
-use hutong_client::clients::{Clients, Unlisted, clients};
+use hutong_client::clients::{ClusterClients, Unlisted, clients};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{error_name, server_error};
 use hutong_client::group::list::{Filter, groups_of_all};
@@ -44,7 +44,7 @@ const TOPICS_AT_ONCE: usize = 1000;
                   hutong topic describe orders --all-settings\n  \
                   hutong topic describe --json | jq '.[] | {name, id}'"
 )]
-pub struct DescribeArgs {
+pub struct TopicDescribeArgs {
     /// The topics' names; all topics if none is given
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
@@ -57,7 +57,7 @@ pub struct DescribeArgs {
 }
 
 /// Shows the topics in the order of their names.
-pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
+pub fn run(cluster: &mut Cluster, args: &TopicDescribeArgs) -> anyhow::Result<()> {
     let asked = Some(args.names.as_slice()).filter(|names| !names.is_empty());
     let mut topics = cluster.metadata(asked)?.topics;
     topics.sort_by(|left, right| left.name.cmp(&right.name));
@@ -81,7 +81,7 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
     let only = if let [name] = args.names.as_slice() { Some(name.as_str()) } else { None };
     let found = clients(cluster, only, None);
     let producers = Producers::of(&found);
-    let told = Told { offsets, sizes, producers, consumers };
+    let told = TopicDetails { offsets, sizes, producers, consumers };
     let has_defaults = args.json || args.all_settings;
     if topics.is_empty() && !args.json {
         return print("there are no topics\n");
@@ -125,7 +125,7 @@ fn only_set(all: &[Described]) -> &[Described] {
 }
 
 /// The answers about the topics, besides their metadata and their settings.
-struct Told<'a> {
+struct TopicDetails<'a> {
     offsets: Offsets,
     sizes: Sizes,
     producers: Producers<'a>,
@@ -135,7 +135,7 @@ struct Told<'a> {
 /// The producers of the topics, as far as they are known.
 struct Producers<'a> {
     /// `None` if no broker has listed its clients.
-    by_topic: Option<BTreeMap<&'a str, Vec<Producer<'a>>>>,
+    by_topic: Option<BTreeMap<&'a str, Vec<ProducingClient<'a>>>>,
     is_denied: bool,
     /// Why some or all are missing.
     problem: Option<String>,
@@ -144,7 +144,7 @@ struct Producers<'a> {
 impl<'a> Producers<'a> {
     /// Sorts clients by the topics that they write to. It warns of missing ones, unless the cluster
     /// never lists any for this user.
-    fn of(found: &'a anyhow::Result<Clients>) -> Producers<'a> {
+    fn of(found: &'a anyhow::Result<ClusterClients>) -> Producers<'a> {
         let found = match found {
             Ok(found) => found,
             Err(why) => {
@@ -172,13 +172,13 @@ impl<'a> Producers<'a> {
         Producers { by_topic: Some(by_topic), is_denied: false, problem }
     }
 
-    fn of_topic(&self, topic: &MetadataResponseTopic) -> Option<&[Producer<'a>]> {
+    fn of_topic(&self, topic: &MetadataResponseTopic) -> Option<&[ProducingClient<'a>]> {
         let own = self.by_topic.as_ref()?.get(name(topic).as_str());
         Some(own.map_or(&[][..], Vec::as_slice))
     }
 }
 
-impl Told<'_> {
+impl TopicDetails<'_> {
     /// The groups that read a topic, each with its lag there.
     fn consumers(&self, topic: &MetadataResponseTopic) -> Vec<(&Standing, Option<i64>)> {
         let name = name(topic);
@@ -187,8 +187,12 @@ impl Told<'_> {
     }
 }
 
-fn to_text(topic: &MetadataResponseTopic, all: Option<&[Described]>, told: &Told<'_>) -> String {
-    let Told { offsets, sizes, .. } = told;
+fn to_text(
+    topic: &MetadataResponseTopic,
+    all: Option<&[Described]>,
+    told: &TopicDetails<'_>,
+) -> String {
+    let TopicDetails { offsets, sizes, .. } = told;
     let mut text = format!("{}  id {}", name(topic), topic.topic_id);
     let partitions = plural(topic.partitions.len(), "partition");
     let replicas = match more_replicas(topic) {
@@ -281,8 +285,12 @@ fn ids(brokers: &[BrokerId]) -> String {
     brokers.iter().map(|id| id.to_string()).collect::<Vec<_>>().join(",")
 }
 
-fn to_json(topic: &MetadataResponseTopic, all: Option<&[Described]>, told: &Told<'_>) -> Value {
-    let Told { offsets, sizes, .. } = told;
+fn to_json(
+    topic: &MetadataResponseTopic,
+    all: Option<&[Described]>,
+    told: &TopicDetails<'_>,
+) -> Value {
+    let TopicDetails { offsets, sizes, .. } = told;
     let partitions = topic.partitions.iter().map(|partition| {
         let ends = ends(topic, partition, offsets);
         let known = ends.and_then(|ends| ends.as_ref().ok());

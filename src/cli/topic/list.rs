@@ -23,7 +23,7 @@ use hutong_protocol::kafka::mirror::source_of;
                   hutong topic list --deleted\n  \
                   hutong topic list --json | jq -r '.[].name'"
 )]
-pub struct ListArgs {
+pub struct TopicListArgs {
     /// List the topics in the trash, which 'hutong topic undelete' brings back
     #[arg(long)]
     deleted: bool,
@@ -33,7 +33,7 @@ pub struct ListArgs {
 }
 
 /// Lists the topics by name.
-pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
+pub fn run(cluster: &mut Cluster, args: &TopicListArgs) -> anyhow::Result<()> {
     if args.deleted {
         return super::trash::list(cluster, args.json);
     }

@@ -43,14 +43,14 @@ pub struct TopicArgs {
 #[derive(Debug, Subcommand)]
 enum TopicCommand {
     Create(create::CreateArgs),
-    List(list::ListArgs),
-    Describe(describe::DescribeArgs),
+    List(list::TopicListArgs),
+    Describe(describe::TopicDescribeArgs),
     Alter(alter::AlterArgs),
     Trim(trim::TrimArgs),
     Restore(Box<restore::RestoreArgs>),
     Move(relocate::MoveArgs),
     Moves(moves::MovesArgs),
-    Delete(delete::DeleteArgs),
+    Delete(delete::TopicDeleteArgs),
     Undelete(undelete::UndeleteArgs),
     Purge(purge::PurgeArgs),
 }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 
-use super::trash::{Choice, drop_namesakes, report};
+use super::trash::{TrashChoice, drop_namesakes, report};
 use crate::cli::confirm;
 use crate::cli::output::{plural, print};
 use hutong_client::cluster::Cluster;
@@ -21,7 +21,7 @@ use hutong_protocol::model::text::printable;
 )]
 pub struct PurgeArgs {
     #[command(flatten)]
-    choice: Choice,
+    choice: TrashChoice,
     /// With --all: don't ask for a confirmation
     #[arg(long)]
     execute: bool,

@@ -7,12 +7,12 @@ use clap::Args;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 
-use crate::cli::moves::{Watch, all_accepted};
+use crate::cli::moves::{MoveWatch, all_accepted};
 use crate::cli::output::{plural, print};
 use hutong_client::cluster::{Cluster, topic};
-use hutong_client::records::leaders::{Leaders, TopicIds};
-use hutong_client::topic::moves::{self, Place};
-use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing};
+use hutong_client::records::leaders::{PartitionLeaders, TopicIds};
+use hutong_client::topic::moves::{self, PartitionPlace};
+use hutong_protocol::kafka::move_fields::{ListedMove, Listing, MoveGoal};
 use hutong_protocol::limits::{MOVES_MAX, NODE_ID_MAX};
 use hutong_protocol::model::ids::{
     BROKERS_PER_NODE, NodeId, RaftGroupId, ShardId, broker_id, node_and_shard_of,
@@ -79,10 +79,10 @@ impl To {
     fn of(&self, nth: usize, number: i32) -> ReassignablePartition {
         let asked = ReassignablePartition::default().with_partition_index(number);
         match (self.to_group, self.replication_factor) {
-            (Some(group), _) => Goal::Group(RaftGroupId(group)).for_partition(number),
-            (_, Some(count)) => Goal::Replicas(count).for_partition(number),
+            (Some(group), _) => MoveGoal::Group(RaftGroupId(group)).for_partition(number),
+            (_, Some(count)) => MoveGoal::Replicas(count).for_partition(number),
             _ if self.cancel => asked.with_replicas(None),
-            _ if self.unpin => Goal::Unpinned.for_partition(number),
+            _ if self.unpin => MoveGoal::Unpinned.for_partition(number),
             _ => {
                 let count = self.to_nodes.len();
                 let nodes = self.to_nodes.iter().cycle().skip(nth % count).take(count);
@@ -93,7 +93,7 @@ impl To {
     }
 
     /// Whether a partition is where it was asked to be.
-    fn is_reached(&self, Place { group, replicas, .. }: &Place) -> bool {
+    fn is_reached(&self, PartitionPlace { group, replicas, .. }: &PartitionPlace) -> bool {
         let nodes =
             replicas.iter().filter_map(|broker| node_and_shard_of(*broker)).map(|(node, _)| node.0);
         match (self.to_group, self.replication_factor) {
@@ -121,7 +121,7 @@ pub fn run(cluster: &mut Cluster, args: &MoveArgs) -> Result<()> {
         return print(&format!("unpinned {count} of topic {name}\n"));
     }
     let partitions = chosen.into_iter().map(|number| (name.clone(), number)).collect();
-    let watch = Watch::begin(cluster, &partitions, ids, |_, place| args.to.is_reached(place))?;
+    let watch = MoveWatch::begin(cluster, &partitions, ids, |_, place| args.to.is_reached(place))?;
     if args.wait == 0 && watch.count() > 0 {
         let moving = plural(watch.count(), "partition");
         return print(&format!("moving {moving} of topic {name}: see 'hutong topic moves'\n"));
@@ -133,14 +133,14 @@ pub fn run(cluster: &mut Cluster, args: &MoveArgs) -> Result<()> {
 /// Sends the request, and returns the numbers of its partitions and the id of their topic.
 fn ask(cluster: &mut Cluster, args: &MoveArgs) -> Result<(BTreeSet<i32>, TopicIds)> {
     let (name, named) = (&args.name, &args.partitions);
-    let leaders = Leaders::find(cluster, name, false)?.context("it doesn't exist")?;
+    let leaders = PartitionLeaders::find(cluster, name, false)?.context("it doesn't exist")?;
     named.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
     let chosen = (0..leaders.count()).filter(|number| named.is_empty() || named.contains(number));
     let mut chosen = BTreeSet::from_iter(chosen);
     if args.to.cancel && named.is_empty() {
         let listed = moves::list(cluster, Listing::WithCancelled)?;
         let state = |number: i32| listed.get(&(name.clone(), number));
-        chosen.retain(|number| matches!(state(*number), Some(Listed::Moving { .. })));
+        chosen.retain(|number| matches!(state(*number), Some(ListedMove::Moving { .. })));
         ensure!(!chosen.is_empty(), "none of its partitions is moving");
     }
     ensure!(chosen.len() <= MOVES_MAX, "choose up to {MOVES_MAX} partitions at a time with -p");

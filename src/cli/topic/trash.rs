@@ -19,7 +19,7 @@ use hutong_protocol::model::text::printable;
 use hutong_protocol::model::words::nearest;
 
 #[derive(Debug, Args)]
-pub struct Choice {
+pub struct TrashChoice {
     /// The names that the topics had
     #[arg(value_name = "NAME", required_unless_present_any = ["id", "all"])]
     names: Vec<String>,
@@ -34,7 +34,7 @@ pub struct Choice {
     since: Option<Moment>,
 }
 
-impl Choice {
+impl TrashChoice {
     /// The chosen topics. The choice of a name that the trash lacks adds to the `failures`.
     pub fn topics(
         &self,

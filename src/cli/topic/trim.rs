@@ -12,7 +12,7 @@ use crate::cli::complain;
 use crate::cli::output::{human_count, print_as, table};
 use crate::cli::position::Position;
 use hutong_client::cluster::Cluster;
-use hutong_client::records::leaders::Leaders;
+use hutong_client::records::leaders::PartitionLeaders;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_client::settings::value_of;
 use hutong_client::topic::change::trim;
@@ -52,9 +52,10 @@ pub fn run(cluster: &mut Cluster, args: &TrimArgs) -> Result<()> {
     let name = &args.name;
     let Trim { old, new } =
         plan_and_trim(cluster, args).with_context(|| format!("can't trim topic {name}"))?;
-    let rows = || new.iter().map(|(&partition, &new)| Row { partition, old: old[&partition], new });
+    let rows =
+        || new.iter().map(|(&partition, &new)| TrimRow { partition, old: old[&partition], new });
     let set = args.execute;
-    let json = |Row { partition, old, new }| {
+    let json = |TrimRow { partition, old, new }| {
         json!({
             "partition": partition, "old": old, "new": new, "set": set,
         })
@@ -77,7 +78,7 @@ struct Trim {
 }
 
 /// One partition in the command's output, with its first offset before and after the trim.
-struct Row {
+struct TrimRow {
     partition: i32,
     old: i64,
     new: i64,
@@ -87,7 +88,7 @@ struct Row {
 fn plan_and_trim(cluster: &mut Cluster, args: &TrimArgs) -> Result<Trim> {
     let name = &args.name;
     let named = &args.partitions;
-    let leaders = Leaders::find(cluster, name, false)?.context("it doesn't exist")?;
+    let leaders = PartitionLeaders::find(cluster, name, false)?.context("it doesn't exist")?;
     named.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
     check_policy(cluster, args)?;
     let chosen = (0..leaders.count()).filter(|number| named.is_empty() || named.contains(number));
@@ -124,13 +125,14 @@ fn plan_and_trim(cluster: &mut Cluster, args: &TrimArgs) -> Result<Trim> {
 fn with_retries<T>(
     cluster: &mut Cluster,
     name: &str,
-    first: &Leaders,
+    first: &PartitionLeaders,
     mut attempt: impl FnMut(&mut Cluster) -> Result<T>,
 ) -> Result<T> {
     let limit = Duration::from_millis(cluster.timeout_ms() as u64);
     let retry_timeout = RetryTimeout::new(limit, Arc::default(), complain).set_by("--timeout");
     let done = retry_timeout.retry(|| {
-        let is_same = Leaders::find(cluster, name, false)?.is_some_and(|now| now.id == first.id);
+        let is_same =
+            PartitionLeaders::find(cluster, name, false)?.is_some_and(|now| now.id == first.id);
         is_same.then(|| attempt(cluster)).transpose()
     })?;
     done.context("it was deleted meanwhile")

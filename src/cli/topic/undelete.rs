@@ -3,12 +3,14 @@
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use super::trash::{Choice, drop_namesakes, report};
+use super::trash::{TrashChoice, drop_namesakes, report};
 use crate::cli::complain;
 use crate::cli::output::{plural, print};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
-use hutong_client::topic::trash::{Outcome, Replace, Wanted, emptied, records_of, undelete};
+use hutong_client::topic::trash::{
+    Replace, TopicToUndelete, UndeleteOutcome, emptied, records_of, undelete,
+};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -27,7 +29,7 @@ use hutong_protocol::model::text::printable;
 )]
 pub struct UndeleteArgs {
     #[command(flatten)]
-    choice: Choice,
+    choice: TrashChoice,
     /// Take the name from a topic that has it now. That topic keeps its records, as NAME.replaced
     #[arg(long)]
     replace: bool,
@@ -48,7 +50,7 @@ pub fn run(cluster: &mut Cluster, args: &UndeleteArgs) -> Result<()> {
         args.new_name.is_none() || topics.len() + failures.len() == 1,
         UsageError("--as names one topic: bring the others back with further commands".into())
     );
-    let wanted = topics.iter().map(|topic| Wanted {
+    let wanted = topics.iter().map(|topic| TopicToUndelete {
         id: topic.id,
         name: args.new_name.as_deref().unwrap_or(&topic.name),
     });
@@ -60,18 +62,19 @@ pub fn run(cluster: &mut Cluster, args: &UndeleteArgs) -> Result<()> {
         (true, true) => Replace::Always,
     };
     let outcomes = undelete(cluster, &wanted, replace)?;
-    for ((topic, Wanted { name, .. }), outcome) in topics.iter().zip(wanted).zip(outcomes) {
+    for ((topic, TopicToUndelete { name, .. }), outcome) in topics.iter().zip(wanted).zip(outcomes)
+    {
         let old = printable(&topic.name);
         match outcome {
-            Ok(Outcome::Back { replaced }) => {
+            Ok(UndeleteOutcome::Back { replaced }) => {
                 let renamed = (name != topic.name).then(|| format!(" as {name}"));
                 let other = replaced.map(|new| format!(". The one that had its name is now {new}"));
                 let (renamed, other) = (renamed.unwrap_or_default(), other.unwrap_or_default());
                 said += &format!("topic {old} is back{renamed}{other}\n");
                 back.push(name);
             }
-            Ok(Outcome::NameTaken) => taken.push(name),
-            Ok(Outcome::NameInUse(readers)) => failures.push(format!(
+            Ok(UndeleteOutcome::NameTaken) => taken.push(name),
+            Ok(UndeleteOutcome::NameInUse(readers)) => failures.push(format!(
                 "the new topic {name} {readers}: stop its consumers, since they could skip records \
                  of the old one, or add --force"
             )),

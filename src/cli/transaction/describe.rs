@@ -15,7 +15,7 @@ use crate::cli::output::{human_age, or_dash, print, print_each, print_json, tabl
 use hutong_client::cluster::Cluster;
 use hutong_client::group::coordinator::Subject;
 use hutong_client::transaction::ids;
-use hutong_client::transaction::partitions::{Open, open_in};
+use hutong_client::transaction::partitions::{OpenTransaction, open_in};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ use hutong_protocol::model::text::printable;
                   hutong transaction describe billing-1\n  \
                   hutong transaction describe --topic orders --partition 3 --json"
 )]
-pub struct DescribeArgs {
+pub struct TransactionDescribeArgs {
     /// The transactional ids
     #[arg(value_name = "ID", required_unless_present = "topic",
           conflicts_with_all = ["topic", "partition"],
@@ -46,7 +46,7 @@ pub struct DescribeArgs {
 }
 
 /// A transactional id and everything that is shown of it.
-struct Told {
+struct TransactionDescription {
     coordinator: i32,
     found: TransactionState,
     /// The start offset in each partition. There is none before the first record.
@@ -55,7 +55,7 @@ struct Told {
 
 /// Shows a topic's transactions, or the ids in the order in which they were asked for. Fails at the
 /// end if one of them couldn't be described.
-pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> Result<()> {
+pub fn run(cluster: &mut Cluster, args: &TransactionDescribeArgs) -> Result<()> {
     if let Some(topic) = &args.topic {
         return show_topic(cluster, topic, args);
     }
@@ -67,18 +67,22 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> Result<()> {
     print_each(told.into_iter(), args.json, to_json, to_text)
 }
 
-fn tell(cluster: &mut Cluster, id: &str) -> Result<Told> {
+fn tell(cluster: &mut Cluster, id: &str) -> Result<TransactionDescription> {
     let found = ids::describe(cluster, id)?;
     let partitions = found.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|number| ((topic.topic.to_string(), *number), None))
     });
     let starts = partitions.collect();
-    Ok(Told { coordinator: Subject::Transaction(id).coordinator(cluster)?, found, starts })
+    Ok(TransactionDescription {
+        coordinator: Subject::Transaction(id).coordinator(cluster)?,
+        found,
+        starts,
+    })
 }
 
 /// Finds the transactions' start offsets. Each partition is asked about once, since its leader
 /// always lists all its producers.
-fn add_starts(cluster: &mut Cluster, all: &mut [&mut Told]) {
+fn add_starts(cluster: &mut Cluster, all: &mut [&mut TransactionDescription]) {
     let mut topics = BTreeMap::<_, BTreeSet<_>>::new();
     for (name, number) in all.iter().flat_map(|told| told.starts.keys()) {
         topics.entry(name.clone()).or_default().insert(*number);
@@ -88,14 +92,14 @@ fn add_starts(cluster: &mut Cluster, all: &mut [&mut Told]) {
         // A transaction is still shown if a partition has no leader, or the user may not read the
         // topic.
         match open_in(cluster, name, &Vec::from_iter(numbers.iter().copied())) {
-            Ok(open) => {
-                starts.extend(open.into_iter().map(|Open { partition, producer, .. }| {
+            Ok(open) => starts.extend(open.into_iter().map(
+                |OpenTransaction { partition, producer, .. }| {
                     (
                         (name.as_str(), partition, producer.producer_id),
                         producer.current_txn_start_offset,
                     )
-                }))
-            }
+                },
+            )),
             Err(why) => {
                 complain(&format!("the start offsets in topic {name} are left out: {why:#}"))
             }
@@ -108,7 +112,9 @@ fn add_starts(cluster: &mut Cluster, all: &mut [&mut Told]) {
     }
 }
 
-fn to_text(Told { coordinator, found, starts }: &Told) -> String {
+fn to_text(
+    TransactionDescription { coordinator, found, starts }: &TransactionDescription,
+) -> String {
     let mut text = format!(
         "{}  {}{}  time-out {}  producer {}  epoch {}  coordinator {coordinator}\n",
         printable(&found.transactional_id),
@@ -127,7 +133,9 @@ fn to_text(Told { coordinator, found, starts }: &Told) -> String {
     text
 }
 
-fn to_json(Told { coordinator, found, starts }: &Told) -> Value {
+fn to_json(
+    TransactionDescription { coordinator, found, starts }: &TransactionDescription,
+) -> Value {
     let partitions = starts.iter().map(|((topic, partition), start)| {
         json!({ "topic": topic, "partition": partition, "start_offset": start })
     });
@@ -144,7 +152,7 @@ fn to_json(Told { coordinator, found, starts }: &Told) -> Value {
     })
 }
 
-fn show_topic(cluster: &mut Cluster, topic: &str, args: &DescribeArgs) -> Result<()> {
+fn show_topic(cluster: &mut Cluster, topic: &str, args: &TransactionDescribeArgs) -> Result<()> {
     let open = open_in(cluster, topic, args.partition.as_slice())
         .with_context(|| format!("can't describe the transactions of topic {topic}"))?;
     // The transactions are shown without their ids if a coordinator is down, since that may be the
@@ -154,7 +162,7 @@ fn show_topic(cluster: &mut Cluster, topic: &str, args: &DescribeArgs) -> Result
         BTreeMap::new()
     });
     if args.json {
-        let objects = open.iter().map(|Open { partition, producer, .. }| {
+        let objects = open.iter().map(|OpenTransaction { partition, producer, .. }| {
             json!({
                 "topic": topic,
                 "partition": partition,
@@ -169,7 +177,7 @@ fn show_topic(cluster: &mut Cluster, topic: &str, args: &DescribeArgs) -> Result
     if open.is_empty() {
         return print("no transaction is open there\n");
     }
-    let rows = open.iter().map(|Open { partition, producer, .. }| {
+    let rows = open.iter().map(|OpenTransaction { partition, producer, .. }| {
         [
             partition.to_string(),
             producer.current_txn_start_offset.to_string(),
@@ -182,7 +190,10 @@ fn show_topic(cluster: &mut Cluster, topic: &str, args: &DescribeArgs) -> Result
 }
 
 /// The transactional id of each producer id, as far as the user may know it.
-fn ids_of_producers(cluster: &mut Cluster, open: &[Open]) -> Result<BTreeMap<i64, String>> {
+fn ids_of_producers(
+    cluster: &mut Cluster,
+    open: &[OpenTransaction],
+) -> Result<BTreeMap<i64, String>> {
     // An empty filter would list all ids.
     if open.is_empty() {
         return Ok(BTreeMap::new());

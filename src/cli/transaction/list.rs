@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::cli::group::list::one_of;
 use crate::cli::output::{human_age, or_dash, print, print_json, table};
 use hutong_client::cluster::{Cluster, text};
-use hutong_client::transaction::ids::{self, Listed, OPEN_STATES};
+use hutong_client::transaction::ids::{self, ListedTransaction, OPEN_STATES};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units::duration;
 
@@ -27,7 +27,7 @@ const IDLE_STATES: [&str; 3] = ["Empty", "CompleteCommit", "CompleteAbort"];
                   hutong transaction list --state ongoing --json\n  \
                   hutong transaction list --older-than 5m"
 )]
-pub struct ListArgs {
+pub struct TransactionListArgs {
     /// Only ids in this state: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit or
     /// CompleteAbort; may be given again for others
     #[arg(long, value_name = "STATE", value_parser = state)]
@@ -45,7 +45,7 @@ fn state(text: &str) -> Result<String, String> {
 }
 
 /// Lists the ids in alphabetical order.
-pub fn run(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
+pub fn run(cluster: &mut Cluster, args: &TransactionListArgs) -> Result<()> {
     let mut states: Vec<_> = args.state.iter().map(|state| text(state)).collect();
     if states.is_empty() && args.older_than.is_some() {
         states = OPEN_STATES.map(text).into();
@@ -74,7 +74,7 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
         let such = if request.state_filters.is_empty() { "" } else { "such " };
         return print(&format!("there are no {such}transactions\n"));
     }
-    let rows = listed.iter().map(|(id, Listed { coordinator, state, producer_id })| {
+    let rows = listed.iter().map(|(id, ListedTransaction { coordinator, state, producer_id })| {
         let age = or_dash(age(id).map(human_age));
         [printable(id), printable(state), age, producer_id.to_string(), coordinator.to_string()]
     });

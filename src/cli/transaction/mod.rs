@@ -29,8 +29,8 @@ pub struct TransactionArgs {
 
 #[derive(Debug, Subcommand)]
 enum TransactionCommand {
-    List(list::ListArgs),
-    Describe(describe::DescribeArgs),
+    List(list::TransactionListArgs),
+    Describe(describe::TransactionDescribeArgs),
     Abort(abort::AbortArgs),
 }
 

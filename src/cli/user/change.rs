@@ -94,7 +94,7 @@ pub struct SuperArgs {
     long_about = "Delete a user. Its ACLs and quotas stay.\n\n\
                   Example:\n\n  hutong user delete alice"
 )]
-pub struct DeleteArgs {
+pub struct UserDeleteArgs {
     /// The user's name
     #[arg(value_parser = name)]
     name: String,
@@ -156,7 +156,7 @@ pub fn make_super(cluster: &mut Cluster, args: &SuperArgs) -> Result<()> {
 }
 
 /// Deletes all credentials of a user.
-pub fn delete(cluster: &mut Cluster, args: &DeleteArgs) -> Result<()> {
+pub fn delete(cluster: &mut Cluster, args: &UserDeleteArgs) -> Result<()> {
     let name = &args.name;
     let Some(before) = credentials::of(cluster, name)? else {
         ensure!(args.if_exists, "there is no user {name}: 'hutong user list' shows all");

@@ -35,9 +35,9 @@ enum UserCommand {
     Create(change::CreateArgs),
     Password(change::PasswordArgs),
     Super(change::SuperArgs),
-    List(show::ListArgs),
-    Describe(show::DescribeArgs),
-    Delete(change::DeleteArgs),
+    List(show::UserListArgs),
+    Describe(show::UserDescribeArgs),
+    Delete(change::UserDeleteArgs),
 }
 
 /// Runs one of the user commands.

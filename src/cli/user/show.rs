@@ -20,7 +20,7 @@ use hutong_protocol::security::names::{Mechanism, principal_of};
                   hutong user list\n  \
                   hutong user list --json | jq -r '.[].name'"
 )]
-pub struct ListArgs {
+pub struct UserListArgs {
     /// Print JSON: an array with an object for each user
     #[arg(long)]
     json: bool,
@@ -33,7 +33,7 @@ pub struct ListArgs {
                   --principal NAME' shows its rights.\n\n\
                   Example:\n\n  hutong user describe alice"
 )]
-pub struct DescribeArgs {
+pub struct UserDescribeArgs {
     /// The user's name
     #[arg(value_parser = name)]
     name: String,
@@ -49,7 +49,7 @@ struct User {
 }
 
 /// Lists the users by name.
-pub fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
+pub fn list(cluster: &mut Cluster, args: &UserListArgs) -> Result<()> {
     match &users(cluster, None)?[..] {
         users if args.json => print_json(&users.iter().map(to_json).collect()),
         [] => print("there are no users\n"),
@@ -58,7 +58,7 @@ pub fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<()> {
 }
 
 /// Shows one user.
-pub fn describe(cluster: &mut Cluster, args: &DescribeArgs) -> Result<()> {
+pub fn describe(cluster: &mut Cluster, args: &UserDescribeArgs) -> Result<()> {
     match &users(cluster, Some(&args.name))?[..] {
         [] => bail!("there is no user {}: 'hutong user list' shows all", args.name),
         [user, ..] if args.json => print_json(&to_json(user)),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::group::member_data::{Share, Subscription};
+use crate::group::member_data::{JoinSubscription, TopicPartitions};
 
 const RANGE: &str = "range";
 const COOPERATIVE: &str = "cooperative-sticky";
@@ -16,8 +16,12 @@ pub(super) type Counts = BTreeMap<String, usize>;
 /// Computes the partitions of each member. All assignors but `range` deal partitions out in turn.
 /// That moves more partitions than a sticky assignor would, but two rebalances with the same
 /// members get the same result.
-pub(super) fn assign(assignor: &str, members: &[Subscription], counts: &Counts) -> Vec<Share> {
-    let mut shares = vec![Share::new(); members.len()];
+pub(super) fn assign(
+    assignor: &str,
+    members: &[JoinSubscription],
+    counts: &Counts,
+) -> Vec<TopicPartitions> {
+    let mut shares = vec![TopicPartitions::new(); members.len()];
     let mut dealt = 0;
     for (topic, &count) in counts {
         let takers: Vec<_> =
@@ -51,12 +55,12 @@ pub(super) fn assign(assignor: &str, members: &[Subscription], counts: &Counts) 
 mod tests {
     use super::*;
 
-    fn member(topics: &[&str], owned: &[i32]) -> Subscription {
+    fn member(topics: &[&str], owned: &[i32]) -> JoinSubscription {
         let topics = topics.iter().map(ToString::to_string).collect();
-        Subscription { topics, owned: [("a".into(), owned.into())].into() }
+        JoinSubscription { topics, owned: [("a".into(), owned.into())].into() }
     }
 
-    fn shares(assignor: &str, members: &[Subscription]) -> String {
+    fn shares(assignor: &str, members: &[JoinSubscription]) -> String {
         let counts = [("a".into(), 3), ("b".into(), 1), ("unwanted".into(), 1)].into();
         format!("{:?}", assign(assignor, members, &counts)).replace('"', "")
     }

@@ -35,11 +35,11 @@ pub struct ConsumerGroup {
     pub assignor: String,
     /// The group epoch. Classic groups have none.
     pub epoch: Option<i32>,
-    pub members: Vec<Member>,
+    pub members: Vec<MemberDescription>,
 }
 
 /// A member of a group.
-pub struct Member {
+pub struct MemberDescription {
     pub id: String,
     pub instance: Option<String>,
     pub client: String,
@@ -53,7 +53,7 @@ pub struct Member {
 }
 
 /// Which member owns each partition.
-pub(crate) type Owners<'a> = BTreeMap<(TopicName, i32), &'a Member>;
+pub(crate) type Owners<'a> = BTreeMap<(TopicName, i32), &'a MemberDescription>;
 
 impl ConsumerGroup {
     /// Which member owns each partition.
@@ -104,7 +104,7 @@ pub fn find(cluster: &mut Cluster, id: &str) -> anyhow::Result<Option<ConsumerGr
 }
 
 pub(super) fn of_modern(group: modern::DescribedGroup) -> ConsumerGroup {
-    let members = group.members.into_iter().map(|member| Member {
+    let members = group.members.into_iter().map(|member| MemberDescription {
         id: member.member_id.to_string(),
         instance: member.instance_id.map(|instance| instance.to_string()),
         client: member.client_id.to_string(),
@@ -132,7 +132,7 @@ pub(super) fn of_modern(group: modern::DescribedGroup) -> ConsumerGroup {
 
 pub(super) fn of_classic(group: classic::DescribedGroup) -> ConsumerGroup {
     let consumers = group.protocol_type.as_str() == CONSUMER;
-    let members = group.members.into_iter().map(|member| Member {
+    let members = group.members.into_iter().map(|member| MemberDescription {
         id: member.member_id.to_string(),
         instance: member.group_instance_id.map(|instance| instance.to_string()),
         client: member.client_id.to_string(),

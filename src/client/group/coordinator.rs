@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
-use super::super::cluster::{Cluster, Key, text, topic};
+use super::super::cluster::{Cluster, PartitionName, text, topic};
 use crate::connection::check;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
@@ -179,12 +179,12 @@ impl Commit {
 /// All commits of a group.
 #[derive(Debug, Default)]
 pub struct Commits {
-    pub offsets: BTreeMap<Key, Commit>,
+    pub offsets: BTreeMap<PartitionName, Commit>,
     /// The partitions whose offsets an open transaction may still change.
-    pub unstable: Vec<Key>,
+    pub unstable: Vec<PartitionName>,
     /// The partitions among `offsets` that were added while the group read their topic, and in
     /// which nothing is committed yet. Their offset is that of their first record.
-    pub new: Vec<Key>,
+    pub new: Vec<PartitionName>,
 }
 
 /// Requests the commits of groups from the broker that coordinates them, without retries. Returns

@@ -18,10 +18,10 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::assignor::{ASSIGNORS, Counts, assign};
-use crate::cluster::{Cluster, Key, text};
+use crate::cluster::{Cluster, PartitionName, text};
 use crate::connection::{check, code_of};
 use crate::group::coordinator::{Subject, fetch_offsets, group_id};
-use crate::group::member_data::{Subscription, assigned, assignment_bytes, subscription_bytes};
+use crate::group::member_data::{JoinSubscription, assigned, assignment_bytes, subscription_bytes};
 use crate::records::leaders::{REFRESH, TopicIds, id_of};
 use crate::records::retry::{RetryTimeout, TICK};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -42,9 +42,9 @@ const HANDOVER: Duration = Duration::from_secs(7);
 const MANY_MEMBERS_FROM: i16 = 3;
 
 /// Partitions with their committed offsets.
-pub type Assigned = Vec<(Key, Option<i64>)>;
+pub type Assigned = Vec<(PartitionName, Option<i64>)>;
 /// An offset for each of some partitions.
-pub type Offsets = BTreeMap<Key, i64>;
+pub type Offsets = BTreeMap<PartitionName, i64>;
 
 /// The partition counts from which a group's leader has computed the assignment.
 struct SharedOut {
@@ -54,7 +54,7 @@ struct SharedOut {
 }
 
 /// This process as a member of a consumer group.
-pub struct Member<'a> {
+pub struct GroupConsumer<'a> {
     group: &'a str,
     /// The topics that the member should read. If they differ from `subscribed`, it joins again.
     pub topics: Vec<String>,
@@ -76,10 +76,10 @@ pub struct Member<'a> {
     shared_out: Option<SharedOut>,
 }
 
-impl<'a> Member<'a> {
+impl<'a> GroupConsumer<'a> {
     /// A member that hasn't joined yet.
-    pub fn new(group: &'a str, retry_timeout: RetryTimeout) -> Member<'a> {
-        Member {
+    pub fn new(group: &'a str, retry_timeout: RetryTimeout) -> GroupConsumer<'a> {
+        GroupConsumer {
             group,
             topics: Vec::new(),
             subscribed: Vec::new(),
@@ -274,7 +274,7 @@ impl<'a> Member<'a> {
         let synced = self.send_and_wait(cluster, request)?;
         check(synced.error_code, None)?;
         let is_wanted =
-            |(name, _): &Key| self.subscribed.iter().any(|topic| topic == name.as_str());
+            |(name, _): &PartitionName| self.subscribed.iter().any(|topic| topic == name.as_str());
         let own = assigned(&synced.assignment).into_iter().filter(is_wanted);
         let own = self.stable_offsets(cluster, own.collect())?;
         self.committed =
@@ -286,7 +286,11 @@ impl<'a> Member<'a> {
 
     /// The group's offsets in these partitions. If a former member has left offsets in an open
     /// transaction, this waits for its end. Otherwise the group would get those records twice.
-    fn stable_offsets(&mut self, cluster: &mut Cluster, own: BTreeSet<Key>) -> Result<Assigned> {
+    fn stable_offsets(
+        &mut self,
+        cluster: &mut Cluster,
+        own: BTreeSet<PartitionName>,
+    ) -> Result<Assigned> {
         let (group, mut has_waited) = (self.group, false);
         loop {
             let (offsets, unstable) = fetch_offsets(cluster, group, true)?;
@@ -345,7 +349,7 @@ impl<'a> Member<'a> {
         let mut members: Vec<_> = joined.members.iter().collect();
         members.sort_by_key(|member| (&member.group_instance_id, &member.member_id));
         let wishes: Vec<_> =
-            members.iter().map(|member| Subscription::read(&member.metadata)).collect();
+            members.iter().map(|member| JoinSubscription::read(&member.metadata)).collect();
         let topics = wishes.iter().flat_map(|wish| wish.topics.iter().cloned());
         let counts = count_partitions(cluster, topics.collect())?;
         let shares = assign(joined.protocol_name.as_deref().unwrap_or_default(), &wishes, &counts);

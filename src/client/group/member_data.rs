@@ -21,20 +21,20 @@ const ASSIGNMENT_VERSION: i16 = 0;
 const SUBSCRIPTION_VERSION: i16 = 3;
 
 /// Partition numbers by topic name, such as the partitions that are assigned to one member.
-pub type Share = BTreeMap<String, Vec<i32>>;
+pub type TopicPartitions = BTreeMap<String, Vec<i32>>;
 
 /// The data that a member of a consumer group sends when it joins.
 #[derive(Debug, Default)]
-pub struct Subscription {
+pub struct JoinSubscription {
     /// The topics that the member subscribes to.
     pub topics: BTreeSet<String>,
     /// The partitions that the member is still reading.
-    pub owned: Share,
+    pub owned: TopicPartitions,
 }
 
-impl Subscription {
+impl JoinSubscription {
     /// Decodes a member's subscription. Bytes that can't be decoded give an empty one.
-    pub fn read(mut bytes: &[u8]) -> Subscription {
+    pub fn read(mut bytes: &[u8]) -> JoinSubscription {
         take_subscription(&mut bytes).unwrap_or_default()
     }
 }
@@ -55,7 +55,7 @@ pub fn subscription_bytes(topics: &[String]) -> anyhow::Result<Bytes> {
 }
 
 /// The assignment of these partitions.
-pub fn assignment_bytes(share: Share) -> anyhow::Result<Bytes> {
+pub fn assignment_bytes(share: TopicPartitions) -> anyhow::Result<Bytes> {
     let topics = share.into_iter().map(|(name, partitions)| {
         TopicPartition::default().with_topic(topic(&name)).with_partitions(partitions)
     });
@@ -71,17 +71,17 @@ fn with_version(data: &impl Encodable, version: i16) -> anyhow::Result<Bytes> {
     Ok(bytes.freeze())
 }
 
-fn take_subscription(bytes: &mut &[u8]) -> Option<Subscription> {
+fn take_subscription(bytes: &mut &[u8]) -> Option<JoinSubscription> {
     let version = bytes.try_get_i16().ok()?;
     let topics = take_array(bytes, take_name)?;
     let user_data_bytes = usize::try_from(bytes.try_get_i32().ok()?).unwrap_or(0);
     bytes.split_off(..user_data_bytes)?;
     let owned = take_share(bytes).filter(|_| version >= 1).unwrap_or_default();
-    Some(Subscription { topics, owned })
+    Some(JoinSubscription { topics, owned })
 }
 
-fn take_share(bytes: &mut &[u8]) -> Option<Share> {
-    let mut share = Share::new();
+fn take_share(bytes: &mut &[u8]) -> Option<TopicPartitions> {
+    let mut share = TopicPartitions::new();
     for _ in 0..bytes.try_get_i32().ok()? {
         let partitions = share.entry(take_name(bytes)?).or_default();
         partitions.append(&mut take_array(bytes, |bytes| bytes.try_get_i32().ok())?);

@@ -9,7 +9,7 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::{OffsetCommitRequest, TopicName};
 
 use super::coordinator::{Commit, Committed, Subject, committed, group_id};
-use crate::cluster::{Cluster, Key, text};
+use crate::cluster::{Cluster, PartitionName, text};
 use crate::connection::check;
 use crate::queue::describe::{alter_starts, queues, share_group, starts};
 use crate::rights;
@@ -23,7 +23,7 @@ use hutong_protocol::security::acl::Operation;
 /// The new offsets of a group that is reset. An offset outside its partition is moved to the nearer
 /// end.
 #[derive(Debug)]
-pub enum Target {
+pub enum ResetTarget {
     Offset(i64),
     /// The first record with this timestamp or a later one.
     Time(i64),
@@ -53,17 +53,22 @@ impl<'a> Reset<'a> {
     pub fn plan(
         &self,
         cluster: &mut Cluster,
-        chosen: &BTreeSet<Key>,
-        target: &Target,
+        chosen: &BTreeSet<PartitionName>,
+        target: &ResetTarget,
     ) -> anyhow::Result<Committed> {
         let topics = cluster.metadata(Some(&topic_names(chosen.iter())))?.topics;
         let ends = offsets(cluster, &topics);
-        let at =
-            if let Target::Time(ms) = target { at_time(cluster, &topics, *ms) } else { [].into() };
-        let wanted = |key: &Key| match (target, at.get(key)) {
-            (Target::Offset(offset), _) => Ok(*offset),
-            (Target::Each(offsets), _) => offsets.get(key).copied().context("it has no new offset"),
-            (Target::Shift(shift), _) => {
+        let at = if let ResetTarget::Time(ms) = target {
+            at_time(cluster, &topics, *ms)
+        } else {
+            [].into()
+        };
+        let wanted = |key: &PartitionName| match (target, at.get(key)) {
+            (ResetTarget::Offset(offset), _) => Ok(*offset),
+            (ResetTarget::Each(offsets), _) => {
+                offsets.get(key).copied().context("it has no new offset")
+            }
+            (ResetTarget::Shift(shift), _) => {
                 let shifted = self.old.get(key).map(|old| old.saturating_add(*shift));
                 shifted.with_context(|| {
                     format!(
@@ -103,12 +108,12 @@ fn check_rights(cluster: &mut Cluster, new: &Committed) -> anyhow::Result<()> {
 }
 
 /// The topics of these partitions, each once and in order.
-pub fn topic_names<'a>(partitions: impl Iterator<Item = &'a Key>) -> Vec<String> {
+pub fn topic_names<'a>(partitions: impl Iterator<Item = &'a PartitionName>) -> Vec<String> {
     Vec::from_iter(partitions.map(|(topic, _)| topic.0.to_string()).collect::<BTreeSet<_>>())
 }
 
 /// The readable offset that is nearest to the wanted one.
-fn within(key: &Key, wanted: i64, ends: &Offsets) -> anyhow::Result<i64> {
+fn within(key: &PartitionName, wanted: i64, ends: &Offsets) -> anyhow::Result<i64> {
     match ends.get(key) {
         Some(Ok(ends)) => Ok(wanted.min(ends.latest).max(ends.earliest)),
         Some(Err(why)) => bail!("can't find the ends of {}: {why}", describe_partition(key)),
@@ -116,11 +121,15 @@ fn within(key: &Key, wanted: i64, ends: &Offsets) -> anyhow::Result<i64> {
     }
 }
 
-fn describe_partition((topic, partition): &Key) -> String {
+fn describe_partition((topic, partition): &PartitionName) -> String {
     format!("partition {partition} of topic {}", printable(topic))
 }
 
-fn commit(cluster: &mut Cluster, group: &str, new: &BTreeMap<Key, i64>) -> anyhow::Result<()> {
+fn commit(
+    cluster: &mut Cluster,
+    group: &str,
+    new: &BTreeMap<PartitionName, i64>,
+) -> anyhow::Result<()> {
     commit_all(cluster, group, new.iter().map(|(key, offset)| (key, Commit::at(*offset))).collect())
 }
 
@@ -129,7 +138,7 @@ fn commit(cluster: &mut Cluster, group: &str, new: &BTreeMap<Key, i64>) -> anyho
 pub(crate) fn commit_all(
     cluster: &mut Cluster,
     group: &str,
-    new: Vec<(&Key, Commit)>,
+    new: Vec<(&PartitionName, Commit)>,
 ) -> anyhow::Result<()> {
     let mut topics: BTreeMap<&TopicName, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
     let is_copy = new.iter().any(|(_, commit)| commit.copied.is_some());

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Error, Result};
 
 use super::registry::{self, RegistryProperties};
-use super::settings::Settings;
+use super::settings::LoginSettings;
 use super::{Login, properties, usage};
 use crate::command_line::UsageError;
 use crate::connection::Endpoint;
@@ -57,7 +57,7 @@ impl PropertiesFile {
     /// # Errors
     /// Which property is wrong or missing.
     pub fn login(&self) -> Result<Login, UsageError> {
-        self.settings().and_then(Settings::into_login).map_err(usage)
+        self.settings().and_then(LoginSettings::into_login).map_err(usage)
     }
 
     pub(super) fn registry(&self) -> Result<RegistryProperties> {
@@ -65,7 +65,7 @@ impl PropertiesFile {
         registry::read(&text).with_context(|| self.path.display().to_string())
     }
 
-    pub(super) fn settings(&self) -> Result<Settings> {
+    pub(super) fn settings(&self) -> Result<LoginSettings> {
         let text = self.text.clone().map_err(Error::msg)?;
         properties::read(&text).with_context(|| self.path.display().to_string())
     }

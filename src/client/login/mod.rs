@@ -32,7 +32,7 @@ use hutong_protocol::security::secret::Secret;
 use hutong_tls::client::{ClientSettings, ClientStream, ClientTls};
 use hutong_tls::dialer::Dialer;
 use hutong_tls::secret_file::stray_space;
-use token::{Source, Tokens};
+use token::{TokenSource, Tokens};
 
 /// The client id of the web UI. It tells a visitor who looks at records from a consumer.
 pub(crate) const WEB_UI_CLIENT_ID: &str = "hutong-web-ui";
@@ -57,7 +57,7 @@ impl Login {
     /// # Errors
     /// Which property is wrong or missing.
     pub fn from_properties(text: &str) -> Result<Login, UsageError> {
-        properties::read(text).and_then(settings::Settings::into_login).map_err(usage)
+        properties::read(text).and_then(settings::LoginSettings::into_login).map_err(usage)
     }
 
     /// Returns this login with other TLS settings.
@@ -95,7 +95,7 @@ impl Login {
             Mechanism::Scram(hash) => Credentials::scram(hash, user, secret),
             Mechanism::Plain => Credentials::Plain { user, password: secret },
             Mechanism::OauthBearer => {
-                let tokens = Tokens { source: Source::Given(secret), extensions: Vec::new() };
+                let tokens = Tokens { source: TokenSource::Given(secret), extensions: Vec::new() };
                 Credentials::Bearer(tokens.into())
             }
         };

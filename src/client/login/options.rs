@@ -11,7 +11,7 @@ use anyhow::{Context, Error, Result};
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 
-use super::settings::{self, SaslSettings, Settings};
+use super::settings::{self, LoginSettings, SaslSettings};
 use super::{Login, PropertiesFile, RegistryProperties, file, usage};
 use crate::command_line::UsageError;
 use hutong_protocol::model::text::printable;
@@ -80,7 +80,10 @@ impl LoginArgs {
     }
 
     /// Puts options, properties and variables together.
-    pub(super) fn settings(&self, variable: impl Fn(&str) -> Option<OsString>) -> Result<Settings> {
+    pub(super) fn settings(
+        &self,
+        variable: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<LoginSettings> {
         let mut args = self.clone();
         let of_variable = || variable(file::VARIABLE).map(|path| PropertiesFile::read(path.into()));
         let mut settings = match args.command_config.take().or_else(of_variable) {
@@ -89,7 +92,7 @@ impl LoginArgs {
                 let user = variable("HUTONG_USER").map(|name| name.to_string_lossy().into_owned());
                 args.user = args.user.or(user);
                 args.ssl_ca = args.ssl_ca.or(variable("HUTONG_SSL_CA").map(Into::into));
-                Settings::default()
+                LoginSettings::default()
             }
         };
         args.add_tls(&mut settings)?;
@@ -105,7 +108,7 @@ impl LoginArgs {
         Ok(settings)
     }
 
-    fn add_tls(&self, settings: &mut Settings) -> Result<()> {
+    fn add_tls(&self, settings: &mut LoginSettings) -> Result<()> {
         if self.ssl {
             settings.tls.get_or_insert_default();
         }
@@ -120,7 +123,7 @@ impl LoginArgs {
         Ok(())
     }
 
-    fn add_sasl(&self, settings: &mut Settings) -> Result<()> {
+    fn add_sasl(&self, settings: &mut LoginSettings) -> Result<()> {
         if self.user.is_some() {
             let sasl = settings.sasl.get_or_insert_default();
             // If `--user` names another user than the properties file, the file's password or token

@@ -9,8 +9,8 @@ use anyhow::{Context, Result, anyhow, bail};
 use java_properties::PropertiesIter;
 
 use super::jaas::{self, Jaas};
-use super::settings::{self, SaslSettings, Settings};
-use super::token::{Provider, Source, Tokens};
+use super::settings::{self, LoginSettings, SaslSettings};
+use super::token::{Provider, TokenSource, Tokens};
 use crate::connection::Endpoint;
 use hutong_protocol::model::text::is_odd_space;
 use hutong_protocol::security::names::Protocol;
@@ -81,12 +81,12 @@ fn server(item: &str) -> Result<Endpoint> {
 }
 
 /// The settings in the text of a file. The files that it names are read as well.
-pub fn read(text: &str) -> Result<Settings> {
+pub fn read(text: &str) -> Result<LoginSettings> {
     let properties = Properties::parse(text)?;
     let protocol = properties.protocol()?;
     let tls = protocol.has_tls().then(|| properties.tls()).transpose()?;
     let sasl = protocol.has_sasl().then(|| properties.sasl()).transpose()?;
-    Ok(Settings { tls, sasl })
+    Ok(LoginSettings { tls, sasl })
 }
 
 /// Values by their names.
@@ -196,9 +196,9 @@ impl Properties {
         })
     }
 
-    fn token_source(&self, url: &str, jaas: &Jaas) -> Result<Source> {
+    fn token_source(&self, url: &str, jaas: &Jaas) -> Result<TokenSource> {
         if let Some(path) = url.strip_prefix("file://").or(url.strip_prefix("file:")) {
-            return Ok(Source::File(path.into()));
+            return Ok(TokenSource::File(path.into()));
         }
         let value = |name: &str, option: &str| {
             self.get(&format!("sasl.oauthbearer.client.credentials.{name}"))
@@ -214,7 +214,7 @@ impl Properties {
         let ca = Properties(jaas.options.clone()).pem(&CA)?;
         let ca = ca.or(self.pem(&["https.ca.pem", "https.ca.location"])?);
         let provider = Provider::new(url, id, secret, value("scope", "scope"), ca.as_ref())?;
-        Ok(Source::Provider(Box::new(provider)))
+        Ok(TokenSource::Provider(Box::new(provider)))
     }
 
     fn extensions(&self, jaas: &Jaas) -> Vec<String> {

@@ -14,7 +14,7 @@ use hutong_tls::client::{ClientSettings, ClientTls};
 
 /// The TLS and SASL settings of a connection. `None` means that the layer isn't used.
 #[derive(Default)]
-pub struct Settings {
+pub struct LoginSettings {
     pub tls: Option<ClientSettings>,
     pub sasl: Option<SaslSettings>,
 }
@@ -28,7 +28,7 @@ pub(crate) struct SaslSettings {
     pub tokens: Option<Tokens>,
 }
 
-impl Settings {
+impl LoginSettings {
     /// Checks that nothing is missing.
     pub(crate) fn into_login(self) -> Result<Login> {
         let tls = self.tls.as_ref().map(ClientTls::new).transpose()?;

@@ -26,14 +26,14 @@ const LIFETIME_ASSUMED: u64 = 10;
 /// Where tokens come from, and what is sent with them.
 #[derive(Debug)]
 pub struct Tokens {
-    pub source: Source,
+    pub source: TokenSource,
     /// The SASL extensions that are sent with the token, each in the form `name=value`.
     pub extensions: Vec<String>,
 }
 
 /// Where tokens come from.
 #[derive(Debug)]
-pub enum Source {
+pub enum TokenSource {
     /// A file with a token. It is read for each login, because another program may renew the token.
     File(PathBuf),
     Provider(Box<Provider>),
@@ -45,10 +45,12 @@ impl Tokens {
     /// A token that is valid now.
     pub fn current(&self) -> Result<Secret> {
         Ok(match &self.source {
-            Source::File(path) => token(&secret_file::read_small(path).map_err(Error::msg)?)
-                .with_context(|| format!("{} must hold only a token", path.display()))?,
-            Source::Provider(provider) => provider.token()?,
-            Source::Given(token) => token.clone(),
+            TokenSource::File(path) => {
+                token(&secret_file::read_small(path).map_err(Error::msg)?)
+                    .with_context(|| format!("{} must hold only a token", path.display()))?
+            }
+            TokenSource::Provider(provider) => provider.token()?,
+            TokenSource::Given(token) => token.clone(),
         })
     }
 

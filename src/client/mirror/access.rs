@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::fingerprints::{Fingerprints, fingerprint_of};
 use super::grants::{Reach, Wide, narrowed, topics_of};
-use super::survey::{Pair, Topic, with_memory};
+use super::survey::{ClusterPair, SurveyedTopic, with_memory};
 use crate::access::{AclsOff, acls, add_acls, are_acls_on, remove_acls};
 use crate::cluster::Cluster;
 use hutong_protocol::security::acl::{Acl, Permission, ResourceKind};
@@ -24,7 +24,7 @@ const ACLS: &str = "ACLs";
 
 /// The result of copying ACLs, quotas or groups to the target.
 #[derive(Debug, Default)]
-pub struct Copied {
+pub struct CopyResult {
     /// How many ACLs, quotas or groups the source has.
     pub count: usize,
     /// A message for each item that can't be copied.
@@ -96,7 +96,7 @@ struct Listings {
 
 impl Listings {
     /// Returns `None` if the source's ACLs are off, which says nothing about those that it had.
-    fn read(pair: &mut Pair) -> Result<Option<Listings>> {
+    fn read(pair: &mut ClusterPair) -> Result<Option<Listings>> {
         const FAILED: &str = "ACLs are left behind: at the source";
         if !pair.source.controller().and_then(are_acls_on).context(FAILED)? {
             return Ok(None);
@@ -122,8 +122,8 @@ impl Acls {
     /// Reads the ACLs of both clusters, and compares them. `topics` are those of the source, sorted
     /// by name. An ACL for which `is_wanted` is false is only added if it denies, and isn't named.
     pub fn compare(
-        pair: &mut Pair,
-        topics: &[Topic],
+        pair: &mut ClusterPair,
+        topics: &[SurveyedTopic],
         reach: Reach<'_>,
         is_wanted: &dyn Fn(&Acl) -> bool,
     ) -> Result<Acls> {
@@ -205,7 +205,7 @@ impl Acls {
         &mut self,
         source: &BTreeSet<Acl>,
         target: &BTreeSet<Acl>,
-        topics: &[Topic],
+        topics: &[SurveyedTopic],
         reach: Reach<'_>,
     ) -> BTreeSet<Acl> {
         let mut offered = source.clone();
@@ -229,7 +229,7 @@ impl Acls {
 
     /// Keeps the revoked ACLs that the clients of promoted topics may need, since their operator
     /// cleans up at the source. Nobody knows which groups and transactional ids those clients use.
-    fn spare_promoted(&mut self, pair: &mut Pair) -> Result<()> {
+    fn spare_promoted(&mut self, pair: &mut ClusterPair) -> Result<()> {
         if self.revoked.is_empty() {
             return Ok(());
         }
@@ -323,14 +323,19 @@ fn remove(target: &mut Cluster, all: &[Acl], due: &mut BTreeSet<u64>) -> Result<
 
 /// Whether an ACL applies to at least one topic, and only to topics that aren't mirrored because
 /// they were promoted or are open to producers at the target.
-fn is_left(acl: &Acl, topics: &[Topic]) -> bool {
+fn is_left(acl: &Acl, topics: &[SurveyedTopic]) -> bool {
     let mut own = topics_of(acl, topics).peekable();
     own.peek().is_some() && own.all(|topic| topic.state.is_left())
 }
 
 /// Makes the target's ACLs follow the source's. It adds no right that only applies to topics that
 /// aren't mirrored any more. With `dry`, nothing is changed.
-pub fn copy_acls(pair: &mut Pair, topics: &[Topic], reach: Reach<'_>, dry: bool) -> Result<Copied> {
+pub fn copy_acls(
+    pair: &mut ClusterPair,
+    topics: &[SurveyedTopic],
+    reach: Reach<'_>,
+    dry: bool,
+) -> Result<CopyResult> {
     let mut found = Acls::compare(pair, topics, reach, &|acl| !is_left(acl, topics))?;
     let mut notes = if dry {
         let faults = found.missing.iter().filter_map(|acl| Some((acl, acl.check().err()?)));
@@ -345,5 +350,5 @@ pub fn copy_acls(pair: &mut Pair, topics: &[Topic], reach: Reach<'_>, dry: bool)
              target's operator made it, or a promoted topic may need it"
         )
     }));
-    Ok(Copied { count: found.count, left_behind: notes })
+    Ok(CopyResult { count: found.count, left_behind: notes })
 }

@@ -31,7 +31,7 @@ pub(super) const TRIM: &str = "give up this and all earlier records of the parti
 
 /// How far the copy of a partition has come.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Cursor {
+pub(super) struct CopyCursor {
     /// The partition's end offset at the target, once all batches that the mirror has converted so
     /// far are written there.
     pub end: i64,
@@ -45,7 +45,7 @@ pub(super) struct Cursor {
     pub safe_since_ms: i64,
 }
 
-impl Cursor {
+impl CopyCursor {
     /// Converts fetched batches into the next copied range to append at the target, and advances
     /// the cursor. Returns `None` if the source has sent nothing new.
     ///

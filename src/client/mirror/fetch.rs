@@ -12,7 +12,7 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 use uuid::Uuid;
 
 use super::survey::{Location, by_leader};
-use crate::cluster::{Cluster, Key};
+use crate::cluster::{Cluster, PartitionName};
 use crate::connection::{ClientError, Connection, check, explained};
 use crate::records::{FETCH_BY_NAME, Fetched, undelayed};
 
@@ -32,13 +32,13 @@ const PEEKS: [PeekSize; 3] = [
 
 /// A partition to fetch from, and the offset to fetch.
 #[derive(Clone, Copy)]
-pub(super) struct Wanted<'a> {
-    pub key: &'a Key,
+pub(super) struct FetchPosition<'a> {
+    pub key: &'a PartitionName,
     pub location: Location,
     pub offset: i64,
 }
 
-impl Wanted<'_> {
+impl FetchPosition<'_> {
     fn topic(&self) -> &TopicName {
         let (topic, _) = self.key;
         topic
@@ -60,7 +60,7 @@ pub(super) struct Expected {
 impl Expected {
     /// Indexes these partitions, by topic id if the broker supports that and by topic name
     /// otherwise.
-    pub(super) fn new(connection: &Connection, all: &[Wanted<'_>]) -> Result<Expected> {
+    pub(super) fn new(connection: &Connection, all: &[FetchPosition<'_>]) -> Result<Expected> {
         let by_name = connection.version::<FetchRequest>()? <= FETCH_BY_NAME
             || all.iter().any(|wanted| wanted.location.topic_id.is_nil());
         let keys = all.iter().map(|wanted| match by_name {
@@ -92,7 +92,7 @@ impl Expected {
 
 /// Builds a Fetch request for committed records that doesn't wait, with a limit of `bytes` for each
 /// partition.
-pub(super) fn request(wanted: &[Wanted<'_>], bytes: i32) -> FetchRequest {
+pub(super) fn request(wanted: &[FetchPosition<'_>], bytes: i32) -> FetchRequest {
     let topics = wanted.chunk_by(|left, right| left.topic() == right.topic()).map(|own| {
         let partitions = own.iter().map(|wanted| {
             FetchPartition::default()
@@ -115,7 +115,7 @@ pub(super) fn request(wanted: &[Wanted<'_>], bytes: i32) -> FetchRequest {
 /// error.
 pub(super) fn peek(
     cluster: &mut Cluster,
-    wanted: Vec<(usize, Wanted<'_>)>,
+    wanted: Vec<(usize, FetchPosition<'_>)>,
     visit: &mut dyn FnMut(usize, Result<&Fetched, String>),
 ) {
     let wanted =
@@ -161,7 +161,7 @@ pub(super) fn peek(
 fn peek_once(
     cluster: &mut Cluster,
     leader: i32,
-    wanted: &[Wanted<'_>],
+    wanted: &[FetchPosition<'_>],
     bytes: i32,
 ) -> Result<BTreeMap<usize, PartitionData>> {
     let connection = cluster.broker(leader)?;

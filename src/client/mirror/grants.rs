@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::survey::{Named, Topic};
+use super::survey::{SurveyedTopic, TopicTraits};
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
 
 /// The rights on the cluster that give no access to a topic. The others let a user create topics,
@@ -17,7 +17,7 @@ const WITHOUT_TOPICS: [Operation; 3] =
 #[derive(Clone, Copy)]
 pub struct Reach<'a> {
     /// Whether the mirror's options choose a topic.
-    pub has: &'a dyn Fn(Named<'_>) -> bool,
+    pub has: &'a dyn Fn(TopicTraits<'_>) -> bool,
     /// Whether they choose every name that begins with this prefix, also those of later topics.
     pub has_prefix: &'a dyn Fn(&str) -> bool,
 }
@@ -25,16 +25,18 @@ pub struct Reach<'a> {
 impl Reach<'_> {
     /// Whether the mirror may add this ACL as it is. It may add every denial. `topics` must be
     /// sorted by name.
-    pub(super) fn admits(&self, acl: &Acl, topics: &[Topic]) -> bool {
+    pub(super) fn admits(&self, acl: &Acl, topics: &[SurveyedTopic]) -> bool {
         if acl.permission == Permission::Deny || (self.has_prefix)("") {
             return true;
         }
         match (acl.kind, acl.pattern) {
             (ResourceKind::Topic, Pattern::Prefixed) => (self.has_prefix)(&acl.name),
             (ResourceKind::Topic, _) => {
-                let future = Named { name: &acl.name, jobs: None };
+                let future = TopicTraits { name: &acl.name, jobs: None };
                 acl.name != WILDCARD
-                    && (self.has)(topics_of(acl, topics).next().map_or(future, Topic::named))
+                    && (self.has)(
+                        topics_of(acl, topics).next().map_or(future, SurveyedTopic::named),
+                    )
             }
             (ResourceKind::Cluster, _) => WITHOUT_TOPICS.contains(&acl.operation),
             _ => true,
@@ -43,14 +45,17 @@ impl Reach<'_> {
 }
 
 /// Returns the topics that an ACL applies to. `topics` must be sorted by name.
-pub fn topics_of<'a>(acl: &'a Acl, topics: &'a [Topic]) -> impl Iterator<Item = &'a Topic> {
+pub fn topics_of<'a>(
+    acl: &'a Acl,
+    topics: &'a [SurveyedTopic],
+) -> impl Iterator<Item = &'a SurveyedTopic> {
     // The wildcard sorts before all names, and the names with a prefix follow it at once.
     let from = topics.partition_point(|topic| *topic.name.as_str() < *acl.name);
     topics[from..].iter().take_while(|topic| acl.is_on(ResourceKind::Topic, &topic.name))
 }
 
 /// Returns an ACL that does on one topic what `acl` does on many.
-pub(super) fn narrowed(acl: &Acl, topic: &Topic) -> Acl {
+pub(super) fn narrowed(acl: &Acl, topic: &SurveyedTopic) -> Acl {
     Acl { pattern: Pattern::Literal, name: topic.name.to_string(), ..acl.clone() }
 }
 

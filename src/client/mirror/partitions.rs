@@ -13,10 +13,10 @@ use uuid::Uuid;
 use super::notes::Notes;
 use super::prefix_check::{Obstacle, Verified, check_prefixes};
 use super::reader::{self, Feed};
-use super::stream::{Flow, Load, Stream};
-use super::survey::{DatedEnd, Ends, Pair, Part};
+use super::stream::{Flow, Load, PartitionStream};
+use super::survey::{ClusterPair, DatedEnd, PairEnds, PartitionPair};
 use super::writer;
-use crate::cluster::{Cluster, Dialer, Key};
+use crate::cluster::{Cluster, Dialer, PartitionName};
 use crate::connection::Endpoint;
 
 /// The wait after a partition's first failure. It doubles with each further failure in a row.
@@ -30,12 +30,12 @@ const STEADY: Duration = Duration::from_secs(20);
 /// causes a few.
 const SILENT_FAILURES: u32 = 4;
 
-enum State {
+enum SlotState {
     /// The partition isn't being copied, and is checked again at this time.
     Waits(Instant),
     /// The partition is being copied by this stream.
     Flows {
-        stream: Arc<Stream>,
+        stream: Arc<PartitionStream>,
         since: Instant,
     },
     Stopped,
@@ -57,7 +57,7 @@ enum LastPrefixCheck {
 /// The state of a partition in a running mirror.
 pub(super) struct Slot {
     copy_id: Option<Uuid>,
-    state: State,
+    state: SlotState,
     failures: u32,
     last_prefix_check: LastPrefixCheck,
     /// An end offset of the source that the copy hasn't reached yet, with the time at which it was
@@ -70,8 +70,8 @@ pub(super) struct Slot {
     pub lag: i64,
 }
 
-pub(super) struct Partitions {
-    pub slots: BTreeMap<Key, Slot>,
+pub(super) struct MirroredPartitions {
+    pub slots: BTreeMap<PartitionName, Slot>,
     pub flow: Arc<Flow>,
     readers: Threads<Feed>,
     writers: Threads<Load>,
@@ -79,12 +79,12 @@ pub(super) struct Partitions {
 
 /// The reader threads or the writer threads of a mirror, one for each broker.
 struct Threads<T> {
-    by_broker: BTreeMap<i32, Worker<T>>,
+    by_broker: BTreeMap<i32, BrokerThread<T>>,
     work: fn(&Dialer, &Receiver<T>, &Arc<Flow>),
 }
 
 /// A thread that talks to one broker, and the queue through which it gets its work.
-struct Worker<T> {
+struct BrokerThread<T> {
     broker_at: Endpoint,
     queue: Sender<T>,
 }
@@ -99,17 +99,17 @@ impl<T: Send + 'static> Threads<T> {
             let flow = flow.clone();
             let thread = std::thread::Builder::new().spawn(move || work(&dialer, &queue, &flow));
             thread.context("can't start a thread")?;
-            self.by_broker.insert(broker, Worker { broker_at, queue: sender });
+            self.by_broker.insert(broker, BrokerThread { broker_at, queue: sender });
         }
         Ok(&self.by_broker[&broker].queue)
     }
 }
 
-impl Partitions {
-    pub(super) fn new(flow: Flow) -> Partitions {
+impl MirroredPartitions {
+    pub(super) fn new(flow: Flow) -> MirroredPartitions {
         let readers = Threads { by_broker: BTreeMap::new(), work: reader::run };
         let writers = Threads { by_broker: BTreeMap::new(), work: writer::run };
-        Partitions { slots: BTreeMap::new(), flow: flow.into(), readers, writers }
+        MirroredPartitions { slots: BTreeMap::new(), flow: flow.into(), readers, writers }
     }
 
     /// Schedules a new prefix check for each partition whose stream has ended. Returns whether any
@@ -117,7 +117,7 @@ impl Partitions {
     pub(super) fn collect(&mut self, notes: &mut Notes) -> bool {
         let (now, mut is_due) = (Instant::now(), false);
         for slot in self.slots.values_mut() {
-            if let State::Flows { stream, since } = &slot.state
+            if let SlotState::Flows { stream, since } = &slot.state
                 && let Some(why) = stream.ended.get().cloned()
             {
                 if now - *since >= STEADY {
@@ -132,7 +132,7 @@ impl Partitions {
 
     /// Replaces the set of mirrored partitions, and keeps the state of those that stay. Returns
     /// whether any partition was dropped, or belongs to a topic that was created again.
-    pub(super) fn follow(&mut self, parts: &[&Part]) -> bool {
+    pub(super) fn follow(&mut self, parts: &[&PartitionPair]) -> bool {
         let (mut old, mut has_dropped) = (std::mem::take(&mut self.slots), false);
         self.slots = BTreeMap::from_iter(parts.iter().map(|part| {
             let copy_id = part.copy.map(|location| location.topic_id);
@@ -146,7 +146,7 @@ impl Partitions {
     /// Ends all streams. Their partitions wait for a new prefix check.
     pub(super) fn pause(&self, why: &str) {
         for slot in self.slots.values() {
-            if let State::Flows { stream, .. } = &slot.state {
+            if let SlotState::Flows { stream, .. } = &slot.state {
                 stream.end(why);
             }
         }
@@ -156,15 +156,15 @@ impl Partitions {
     /// passes.
     pub(super) fn start(
         &mut self,
-        pair: &mut Pair,
-        parts: &[&Part],
+        pair: &mut ClusterPair,
+        parts: &[&PartitionPair],
         skips_lost: bool,
         notes: &mut Notes,
     ) {
         let now = Instant::now();
         let due = Vec::from_iter(parts.iter().filter_map(|&part| {
             let slot = self.slots.get(&part.key).filter(|slot| slot.is_due(now))?;
-            Some(Part { reached: slot.reached, ..part.clone() })
+            Some(PartitionPair { reached: slot.reached, ..part.clone() })
         }));
         for (part, finding) in
             due.iter().zip(check_prefixes(pair, &Vec::from_iter(&due), skips_lost))
@@ -178,17 +178,17 @@ impl Partitions {
             let Some(slot) = self.slots.get_mut(&part.key) else { continue };
             match begun {
                 Ok(stream) => {
-                    slot.state = State::Flows { stream, since: now };
+                    slot.state = SlotState::Flows { stream, since: now };
                     slot.last_prefix_check = LastPrefixCheck::Passed;
                 }
                 Err(Obstacle::Stopped(why))
                     if slot.last_prefix_check == LastPrefixCheck::Suspect =>
                 {
                     notes.tell(format!("{part} has stopped: {why}"));
-                    slot.state = State::Stopped;
+                    slot.state = SlotState::Stopped;
                 }
                 Err(Obstacle::Stopped(_)) => {
-                    slot.state = State::Waits(Instant::now() + Duration::from_secs(1));
+                    slot.state = SlotState::Waits(Instant::now() + Duration::from_secs(1));
                     slot.last_prefix_check = LastPrefixCheck::Suspect;
                 }
                 Err(Obstacle::Waits(why)) => {
@@ -199,11 +199,16 @@ impl Partitions {
         }
     }
 
-    fn begin(&mut self, pair: &Pair, part: &Part, verified: &Verified) -> Result<Arc<Stream>> {
+    fn begin(
+        &mut self,
+        pair: &ClusterPair,
+        part: &PartitionPair,
+        verified: &Verified,
+    ) -> Result<Arc<PartitionStream>> {
         let leader = part.copy.context("it has no copy")?.leader;
         let writer = self.writers.of(&pair.target, leader, &self.flow)?.clone();
         let reader = self.readers.of(&pair.source, part.source.leader, &self.flow)?;
-        let stream = Arc::new(Stream {
+        let stream = Arc::new(PartitionStream {
             part: part.clone(),
             written: verified.ends.end.into(),
             complete_at_ms: 0.into(),
@@ -217,7 +222,7 @@ impl Partitions {
 
 impl Slot {
     fn new(copy_id: Option<Uuid>) -> Slot {
-        let state = State::Waits(Instant::now());
+        let state = SlotState::Waits(Instant::now());
         Slot {
             copy_id,
             state,
@@ -230,20 +235,20 @@ impl Slot {
     }
 
     fn is_due(&self, now: Instant) -> bool {
-        matches!(self.state, State::Waits(until) if until <= now)
+        matches!(self.state, SlotState::Waits(until) if until <= now)
     }
 
     pub(super) fn is_stopped(&self) -> bool {
-        matches!(self.state, State::Stopped)
+        matches!(self.state, SlotState::Stopped)
     }
 
     pub(super) fn flows(&self) -> bool {
-        matches!(&self.state, State::Flows { stream, .. } if stream.goes_on())
+        matches!(&self.state, SlotState::Flows { stream, .. } if stream.goes_on())
     }
 
-    fn fail(&mut self, part: &Part, why: String, notes: &mut Notes) {
+    fn fail(&mut self, part: &PartitionPair, why: String, notes: &mut Notes) {
         let backoff = BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(BACKOFF_MAX);
-        self.state = State::Waits(Instant::now() + backoff);
+        self.state = SlotState::Waits(Instant::now() + backoff);
         self.failures = self.failures.saturating_add(1);
         if self.failures > SILENT_FAILURES {
             notes.tell_as(why.clone(), || format!("{part} waits, and others may: {why}"));
@@ -253,7 +258,7 @@ impl Slot {
     /// The end offset up to which the partition's stream has written to the target, or 0 without a
     /// stream.
     pub(super) fn written(&self) -> i64 {
-        let State::Flows { stream, .. } = &self.state else { return 0 };
+        let SlotState::Flows { stream, .. } = &self.state else { return 0 };
         stream.written.load(Ordering::Relaxed)
     }
 
@@ -261,7 +266,12 @@ impl Slot {
     /// `ends` must have been requested after the time `asked_ms`, and after reading `written`, the
     /// offset up to which the mirror has written. Returns `ends` if the last comparison of the copy
     /// with its source has passed.
-    pub(super) fn measure(&mut self, ends: Ends, written: i64, asked_ms: i64) -> Option<Ends> {
+    pub(super) fn measure(
+        &mut self,
+        ends: PairEnds,
+        written: i64,
+        asked_ms: i64,
+    ) -> Option<PairEnds> {
         self.lag = ends.lag();
         self.reached = self.reached.within(ends);
         if self.last_prefix_check != LastPrefixCheck::Passed {
@@ -271,7 +281,7 @@ impl Slot {
         let goal = self.goal.take_if(|goal| goal.end <= ends.end);
         self.reached = if self.lag == 0 { newest } else { goal.unwrap_or(self.reached) };
         self.goal.get_or_insert(newest);
-        if let State::Flows { stream, .. } = &self.state {
+        if let SlotState::Flows { stream, .. } = &self.state {
             stream.complete_at_ms.store(self.reached.at_ms, Ordering::Relaxed);
             // A target that was restored from a backup may have lost records that the mirror wrote.
             // While there is nothing new to write, only its end offset shows that.
@@ -285,7 +295,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        if let State::Flows { stream, .. } = &self.state {
+        if let SlotState::Flows { stream, .. } = &self.state {
             stream.end("it isn't mirrored any more");
         }
     }
@@ -301,7 +311,7 @@ mod tests {
         slot.last_prefix_check = LastPrefixCheck::Passed;
         let rounds = [(0, 10, 0), (10, 20, 1), (20, 20, 3), (20, 30, 3), (5, 30, 0), (30, 40, 4)];
         for ((end, source_end, fresh), now_ms) in rounds.into_iter().zip(1..) {
-            slot.measure(Ends { source_start: 0, start: 0, end, source_end }, 0, now_ms);
+            slot.measure(PairEnds { source_start: 0, start: 0, end, source_end }, 0, now_ms);
             assert_eq!(slot.reached.at_ms, fresh, "in round {now_ms}");
         }
     }

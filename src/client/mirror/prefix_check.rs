@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::{ControlFlow, Range};
 
-use super::cursor::{Cursor, KEEP_COPY, damaged};
-use super::fetch::{Wanted, peek};
-use super::survey::{Ends, Pair, Part};
+use super::cursor::{CopyCursor, KEEP_COPY, damaged};
+use super::fetch::{FetchPosition, peek};
+use super::survey::{ClusterPair, PairEnds, PartitionPair};
 use crate::cluster::Cluster;
 use crate::records::{Fetched, FetchedBatch, Record, now_ms};
 use crate::settings::{Of, value_of, values};
@@ -32,12 +32,12 @@ pub enum Obstacle {
 /// A partition that has passed its prefix check, with the state from which copying goes on.
 #[derive(Debug)]
 pub struct Verified {
-    pub ends: Ends,
+    pub ends: PairEnds,
     /// The timestamp of the first batch that is left to copy, if that can be read.
     pub next_timestamp: Option<i64>,
     /// A message that names the offsets that the source has deleted before they were copied.
     pub lost: Option<String>,
-    pub(super) cursor: Cursor,
+    pub(super) cursor: CopyCursor,
     /// The last record of the target's copy.
     last: Option<Fingerprint>,
 }
@@ -66,7 +66,11 @@ impl Fingerprint {
 /// Checks for each partition that the target's copy is a prefix of the source's log. With
 /// `skips_lost`, a partition passes even if the source has deleted or compacted records before they
 /// were copied.
-pub fn check_prefixes(pair: &mut Pair, parts: &[&Part], skips_lost: bool) -> Vec<Finding> {
+pub fn check_prefixes(
+    pair: &mut ClusterPair,
+    parts: &[&PartitionPair],
+    skips_lost: bool,
+) -> Vec<Finding> {
     let tombstones = tombstones(&mut pair.source, parts);
     let begun = parts.iter().zip(pair.ends(parts)).map(|(part, ends)| {
         let ends = ends.map_err(Obstacle::Waits)?;
@@ -100,8 +104,8 @@ pub enum SampledRecord {
 /// Checks whether partitions that are open to producers at the target hold all records of the
 /// source. It compares the end offsets, and one record of each partition.
 pub fn check_open_prefixes(
-    pair: &mut Pair,
-    parts: &[&Part],
+    pair: &mut ClusterPair,
+    parts: &[&PartitionPair],
     sampled: SampledRecord,
 ) -> Vec<Result<(), Obstacle>> {
     let ends = pair.ends(parts);
@@ -109,7 +113,7 @@ pub fn check_open_prefixes(
     let mut wanted = Vec::new();
     for (at, (part, ends)) in parts.iter().zip(&ends).enumerate() {
         all.push(ends.clone().map_err(Obstacle::Waits).and_then(|ends| {
-            let Ends { source_start, start, end, source_end } = ends;
+            let PairEnds { source_start, start, end, source_end } = ends;
             if end < source_end && source_start < source_end {
                 return Err(Obstacle::Stopped(format!("ends at offset {end} of {source_end}")));
             }
@@ -121,7 +125,7 @@ pub fn check_open_prefixes(
             if offset < source_end
                 && let Some(location) = part.copy
             {
-                wanted.push((at, Wanted { key: &part.key, location, offset }));
+                wanted.push((at, FetchPosition { key: &part.key, location, offset }));
             }
             Ok(())
         }));
@@ -144,7 +148,7 @@ pub fn check_open_prefixes(
     });
     let wanted = at_target.iter().map(|(&at, record)| {
         let part = parts[at];
-        (at, Wanted { key: &part.key, location: part.source, offset: record.offset })
+        (at, FetchPosition { key: &part.key, location: part.source, offset: record.offset })
     });
     peek(&mut pair.source, wanted.collect(), &mut |at, fetched| {
         let copied = at_target[&at];
@@ -161,7 +165,7 @@ pub fn check_open_prefixes(
 /// The `delete.retention.ms` of each topic, if it is compacted.
 fn tombstones<'a>(
     source: &mut Cluster,
-    parts: &[&'a Part],
+    parts: &[&'a PartitionPair],
 ) -> BTreeMap<&'a str, Result<Option<i64>, String>> {
     let names = BTreeSet::from_iter(parts.iter().map(|part| part.topic().as_str()));
     let keys @ [policy, retention] = ["cleanup.policy", "delete.retention.ms"];
@@ -177,8 +181,13 @@ fn tombstones<'a>(
     names.into_iter().map(|name| (name, of(name))).collect()
 }
 
-fn begin(part: &Part, ends: Ends, tombstone_ms: Option<i64>, skips_lost: bool) -> Finding {
-    let Ends { source_start, end, source_end, .. } = ends;
+fn begin(
+    part: &PartitionPair,
+    ends: PairEnds,
+    tombstone_ms: Option<i64>,
+    skips_lost: bool,
+) -> Finding {
+    let PairEnds { source_start, end, source_end, .. } = ends;
     if source_end < end {
         return Err(Obstacle::Stopped(format!(
             "the source has gone back to offset {source_end}, and the copy ends at {end}: \
@@ -194,7 +203,7 @@ fn begin(part: &Part, ends: Ends, tombstone_ms: Option<i64>, skips_lost: bool) -
         return Err(Obstacle::Stopped(format!("{lost}: 'mirror run --skip-lost' goes on")));
     }
     let safe_since_ms = part.since_ms.max(part.reached.within(ends).at_ms);
-    let cursor = Cursor { end, next: end.max(source_start), tombstone_ms, safe_since_ms };
+    let cursor = CopyCursor { end, next: end.max(source_start), tombstone_ms, safe_since_ms };
     Ok(Verified { ends, next_timestamp: None, lost, cursor, last: None })
 }
 
@@ -219,7 +228,7 @@ fn read_until(
 }
 
 /// The state of the backward search for the last record of a partition at the target.
-struct Search {
+struct BackwardSearch {
     /// The offsets of the target's partition that are being searched for its last record.
     range: Range<i64>,
     /// The offset within `range` that the search for the partition's last record fetches next.
@@ -228,29 +237,31 @@ struct Search {
 
 /// Finds the last record of each partition at the target. A partition may end with gaps and
 /// markers, so ever longer ranges before its end are read until one has a record.
-fn find_last_records(target: &mut Cluster, parts: &[&Part], all: &mut [Finding]) {
+fn find_last_records(target: &mut Cluster, parts: &[&PartitionPair], all: &mut [Finding]) {
     let begun = all.iter().enumerate().filter_map(|(at, finding)| {
-        let Ends { start, end, .. } = finding.as_ref().ok()?.ends;
-        (start < end).then_some((at, Search { range: end - 1..end, next: end - 1 }))
+        let PairEnds { start, end, .. } = finding.as_ref().ok()?.ends;
+        (start < end).then_some((at, BackwardSearch { range: end - 1..end, next: end - 1 }))
     });
     let mut searches = BTreeMap::from_iter(begun);
     while !searches.is_empty() {
         let open = std::mem::take(&mut searches);
         let wanted = open.iter().filter_map(|(&at, search)| {
             let part = parts[at];
-            Some((at, Wanted { key: &part.key, location: part.copy?, offset: search.next }))
+            Some((at, FetchPosition { key: &part.key, location: part.copy?, offset: search.next }))
         });
         peek(target, wanted.collect(), &mut |at, fetched| {
             let Ok(verified) = &mut all[at] else { return };
             let range = open[&at].range.clone();
             let fetched = fetched.map_err(|why| Obstacle::Waits(format!("at the target, {why}")));
-            let Ends { start, end, .. } = verified.ends;
+            let PairEnds { start, end, .. } = verified.ends;
             let remember = |record| verified.last = Some(record);
             match fetched.and_then(|fetched| read_until(fetched, range.end, remember)) {
-                Ok(next) if next < range.end => _ = searches.insert(at, Search { range, next }),
+                Ok(next) if next < range.end => {
+                    _ = searches.insert(at, BackwardSearch { range, next })
+                }
                 Ok(_) if verified.last.is_none() && range.start > start => {
                     let from = start.max(range.start - 3 * (end - range.start));
-                    searches.insert(at, Search { range: from..range.start, next: from });
+                    searches.insert(at, BackwardSearch { range: from..range.start, next: from });
                 }
                 Ok(_) => {}
                 Err(obstacle) => all[at] = Err(obstacle),
@@ -263,14 +274,14 @@ fn find_last_records(target: &mut Cluster, parts: &[&Part], all: &mut [Finding])
 /// source's batches at the partition's `offset`, if there is one, and passes them to `judge`.
 fn check_at_source(
     source: &mut Cluster,
-    parts: &[&Part],
+    parts: &[&PartitionPair],
     all: &mut [Finding],
     offset: fn(&Verified) -> Option<i64>,
     judge: fn(&mut Verified, &Fetched) -> Result<(), Obstacle>,
 ) {
     let wanted = parts.iter().zip(&*all).enumerate().filter_map(|(at, (part, finding))| {
         let offset = offset(finding.as_ref().ok()?)?;
-        Some((at, Wanted { key: &part.key, location: part.source, offset }))
+        Some((at, FetchPosition { key: &part.key, location: part.source, offset }))
     });
     peek(source, wanted.collect(), &mut |at, fetched| {
         let fetched = fetched.map_err(|why| Obstacle::Waits(format!("at the source, {why}")));

@@ -11,14 +11,14 @@ use kafka_protocol::messages::{
 
 use super::groups::Group;
 use super::survey::{by_leader, with_memory};
-use crate::cluster::{Cluster, Key, topic};
+use crate::cluster::{Cluster, PartitionName, topic};
 use crate::connection::{ClientError, check};
 use crate::group::coordinator::{Subject, group_id, retry_while};
 use crate::group::reset::topic_names;
 use crate::queue::describe::{queues_request, send_starts};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::{
-    Import, MIRROR_TAG, QUEUES_PER_REQUEST, Snapshots, StateSnapshot, Wanted,
+    Import, MIRROR_TAG, QUEUES_PER_REQUEST, Snapshots, StateSnapshot, WantedQueues,
 };
 use hutong_protocol::kafka::share_offsets::{QUEUE_STATE_TAG, without_lags};
 use hutong_protocol::limits::QUEUE_STATE_SNAPSHOT_BYTES_MAX;
@@ -45,7 +45,7 @@ pub(super) fn read(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result
         while !left.is_empty() {
             let partitions =
                 left.iter().take(QUEUES_PER_REQUEST).map(|(_, partition)| *partition).collect();
-            let field = Wanted { group: id.to_owned(), partitions }.encode();
+            let field = WantedQueues { group: id.to_owned(), partitions }.encode();
             let request = DescribeShareGroupOffsetsRequest::default();
             let request = request.with_unknown_tagged_field(MIRROR_TAG, field.into());
             let answer = cluster.broker(leader)?.send(&request)?;
@@ -111,7 +111,10 @@ fn read_starts(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result<()>
 
 /// Finds the leader of each partition of these topics. Returns `None` if the cluster can't report
 /// the whole state of a queue.
-fn leaders(cluster: &mut Cluster, names: &[String]) -> Result<Option<BTreeMap<Key, QueueAddress>>> {
+fn leaders(
+    cluster: &mut Cluster,
+    names: &[String],
+) -> Result<Option<BTreeMap<PartitionName, QueueAddress>>> {
     let (told, memory) = with_memory(cluster, Some(names))?;
     let all = told.topics.iter().filter_map(|found| Some((topic(found.name.as_ref()?), found)));
     let all = all.flat_map(|(name, topic)| {
@@ -132,7 +135,7 @@ pub(super) fn write(
     target: &mut Cluster,
     id: &str,
     here: &Group,
-    new: Vec<(Key, StateSnapshot)>,
+    new: Vec<(PartitionName, StateSnapshot)>,
 ) -> Result<()> {
     let unread = new.iter().filter(|((topic, _), _)| !here.topics.contains(topic));
     let unread = BTreeMap::from_iter(

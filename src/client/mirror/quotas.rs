@@ -6,20 +6,20 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result};
 use serde_json::json;
 
-use super::access::Copied;
+use super::access::CopyResult;
 use super::fingerprints::{Fingerprints, fingerprint_of};
-use super::survey::Pair;
+use super::survey::ClusterPair;
 use crate::access::{alter_quotas, quotas, shown};
 use crate::connection::code_of;
 
 /// Sets the quotas at the target that were never copied. With `dry`, the target only validates
 /// them.
-pub fn copy_quotas(pair: &mut Pair, dry: bool) -> Result<Copied> {
+pub fn copy_quotas(pair: &mut ClusterPair, dry: bool) -> Result<CopyResult> {
     let mut fingerprints = Fingerprints::read(pair, "quotas")?;
     let mut due = BTreeSet::new();
     let all = quotas(&mut pair.source).context("quotas are left behind: at the source")?;
     if all.is_empty() && fingerprints.all.is_empty() {
-        return Ok(Copied::default());
+        return Ok(CopyResult::default());
     }
     let here = quotas(&mut pair.target).context("quotas are left behind: at the target")?;
     let mut notes = Vec::new();
@@ -44,5 +44,5 @@ pub fn copy_quotas(pair: &mut Pair, dry: bool) -> Result<Copied> {
     if !dry {
         fingerprints.store(&mut pair.target, &due)?;
     }
-    Ok(Copied { count: all.values().map(|own| own.len()).sum(), left_behind: notes })
+    Ok(CopyResult { count: all.values().map(|own| own.len()).sum(), left_behind: notes })
 }

@@ -10,10 +10,10 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use super::cursor::Cursor;
-use super::fetch::{Expected, Wanted, request};
+use super::cursor::CopyCursor;
+use super::fetch::{Expected, FetchPosition, request};
 use super::guard::Probe;
-use super::stream::{Flow, Load, Stream};
+use super::stream::{Flow, Load, PartitionStream};
 use crate::cluster::Dialer;
 use crate::connection::{Connection, check};
 use crate::records::{Fetched, now_ms};
@@ -27,8 +27,8 @@ const USELESS_MAX: u32 = 3;
 
 /// A partition that a reader thread fetches, with its cursor and the queue of its writer thread.
 pub(super) struct Feed {
-    pub stream: Arc<Stream>,
-    pub cursor: Cursor,
+    pub stream: Arc<PartitionStream>,
+    pub cursor: CopyCursor,
     pub writer: Sender<Load>,
     /// The records before this offset were written while the source's ACLs were off. So a copy that
     /// catches up needs no [`Probe`] after each fetch.
@@ -36,7 +36,7 @@ pub(super) struct Feed {
 }
 
 #[derive(Default)]
-struct Reader {
+struct SourceReader {
     connection: Option<Connection>,
     feeds: Vec<Feed>,
     expected: Expected,
@@ -53,7 +53,7 @@ struct Reader {
 /// Runs a reader thread. It ends when it has no partition left and the sender of `new` is gone.
 pub(super) fn run(dialer: &Dialer, new: &Receiver<Feed>, flow: &Arc<Flow>) {
     while let Ok(first) = new.recv() {
-        let mut reader = Reader { feeds: vec![first], ..Reader::default() };
+        let mut reader = SourceReader { feeds: vec![first], ..SourceReader::default() };
         flow.readers.fetch_add(1, Ordering::Relaxed);
         while reader.update(new) {
             if let Err(error) = reader.fetch(dialer, flow) {
@@ -66,7 +66,7 @@ pub(super) fn run(dialer: &Dialer, new: &Receiver<Feed>, flow: &Arc<Flow>) {
     }
 }
 
-impl Reader {
+impl SourceReader {
     /// Drops the partitions whose streams have ended, and adds the new ones. Returns whether any
     /// partition is left.
     fn update(&mut self, new: &Receiver<Feed>) -> bool {
@@ -127,9 +127,9 @@ impl Reader {
 }
 
 impl Feed {
-    fn wanted(&self) -> Wanted<'_> {
+    fn wanted(&self) -> FetchPosition<'_> {
         let part = &self.stream.part;
-        Wanted { key: &part.key, location: part.source, offset: self.cursor.next }
+        FetchPosition { key: &part.key, location: part.source, offset: self.cursor.next }
     }
 
     /// Passes the fetched batches to the partition's writer thread. Returns whether there was

@@ -12,12 +12,15 @@ use super::grants::Reach;
 use super::groups::{self, Bounds, Sides, Wins};
 use super::guard::{self, WouldOpen};
 use super::notes::Notes;
-use super::partitions::Partitions;
+use super::partitions::MirroredPartitions;
 use super::relation::Relation;
 use super::stream::Flow;
-use super::survey::{DELETED, Ends, Named, Pair, Part, State, Topic, count_promoted, mirrored};
+use super::survey::{
+    ClusterPair, CopyState, DELETED, PairEnds, PartitionPair, SurveyedTopic, TopicTraits,
+    count_promoted, mirrored,
+};
 use super::{access, quotas, settings, writer};
-use crate::cluster::Key;
+use crate::cluster::PartitionName;
 use crate::command_line::UsageError;
 use crate::connection::ClientError;
 use crate::records::now_ms;
@@ -38,7 +41,7 @@ const TOPICS_PER_ROUND: usize = 200;
 
 /// The options of `hutong mirror run`.
 pub struct Options {
-    pub is_wanted: Box<dyn Fn(Named<'_>) -> bool>,
+    pub is_wanted: Box<dyn Fn(TopicTraits<'_>) -> bool>,
     /// Whether every topic whose name begins with this prefix is wanted.
     pub is_prefix_wanted: Box<dyn Fn(&str) -> bool>,
     pub bytes_per_second: Option<u64>,
@@ -54,7 +57,7 @@ pub struct Options {
 
 /// The progress of one mirrored topic, as of the mirror's last round.
 #[derive(Clone, Debug)]
-pub struct Progress {
+pub struct TopicProgress {
     pub topic: String,
     /// How many offsets are left to copy.
     pub lag: i64,
@@ -71,7 +74,7 @@ pub struct Progress {
 /// records up to `ends` are copied.
 struct Pending {
     groups: Sides,
-    ends: BTreeMap<Key, i64>,
+    ends: BTreeMap<PartitionName, i64>,
     read_at_ms: i64,
 }
 
@@ -79,7 +82,7 @@ impl Pending {
     /// Returns the range of offsets that consumer groups may get at the target, for each partition
     /// that is still being mirrored. Returns `None` until all those partitions are copied up to
     /// `ends`, the source's end offsets from just after the groups were read.
-    fn reached(&self, known: &BTreeMap<&Key, Ends>) -> Option<Bounds> {
+    fn reached(&self, known: &BTreeMap<&PartitionName, PairEnds>) -> Option<Bounds> {
         let going = self.ends.iter().filter_map(|(key, goal)| Some((key, *goal, known.get(key)?)));
         let each = going.map(|(key, goal, ends)| {
             // The source may have lost records that weren't copied.
@@ -92,10 +95,10 @@ impl Pending {
 
 /// The state of a running mirror, which the caller drives by calling [`Mirror::step`].
 pub struct Mirror {
-    pair: Pair,
+    pair: ClusterPair,
     options: Options,
     notes: Notes,
-    partitions: Partitions,
+    partitions: MirroredPartitions,
     pending: Option<Pending>,
     not_before: Instant,
     next_round: Instant,
@@ -111,7 +114,7 @@ pub struct Mirror {
     /// When the ACLs are copied again for those topics, if they still have no copy.
     next_acls_for_new: Instant,
     /// The progress of each topic that should be copied.
-    pub progress: Vec<Progress>,
+    pub progress: Vec<TopicProgress>,
     /// When the group offsets that were last copied had been read at the source, in milliseconds
     /// since 1970.
     pub groups_at_ms: i64,
@@ -122,11 +125,11 @@ pub struct Mirror {
 impl Mirror {
     /// Creates a mirror that hasn't started yet. `say` is called with each warning for the
     /// operator.
-    pub fn new(pair: Pair, options: Options, say: fn(&str)) -> Mirror {
+    pub fn new(pair: ClusterPair, options: Options, say: fn(&str)) -> Mirror {
         let now = Instant::now();
         Mirror {
             pair,
-            partitions: Partitions::new(Flow::new(options.bytes_per_second)),
+            partitions: MirroredPartitions::new(Flow::new(options.bytes_per_second)),
             options,
             notes: Notes::new(say),
             pending: None,
@@ -146,7 +149,7 @@ impl Mirror {
     }
 
     /// The connections to both clusters, for work between two steps.
-    pub fn pair(&mut self) -> &mut Pair {
+    pub fn pair(&mut self) -> &mut ClusterPair {
         &mut self.pair
     }
 
@@ -208,7 +211,7 @@ impl Mirror {
 
     /// Notes the topics that wait for their promotion. Returns whether the last of them were
     /// promoted since the previous round.
-    fn follow_promotions(&mut self, topics: &[Topic]) -> Result<bool> {
+    fn follow_promotions(&mut self, topics: &[SurveyedTopic]) -> Result<bool> {
         let unpromoted = topics.iter().filter(|topic| !topic.state.is_left());
         let unpromoted = BTreeSet::from_iter(unpromoted.map(|topic| topic.name.to_string()));
         // The target is asked, because `topics` lacks a promoted topic that the source has deleted.
@@ -220,7 +223,7 @@ impl Mirror {
     }
 
     /// Fails, and stops all copying, while the target would open topics that the source has closed.
-    fn guard(&mut self, topics: &[Topic]) -> Result<()> {
+    fn guard(&mut self, topics: &[SurveyedTopic]) -> Result<()> {
         if !self.options.acls {
             return Ok(());
         }
@@ -233,7 +236,7 @@ impl Mirror {
     }
 
     /// Starts copying the partitions of these topics that aren't being copied.
-    fn start_streams(&mut self, topics: &[Topic]) {
+    fn start_streams(&mut self, topics: &[SurveyedTopic]) {
         let parts = mirrored(topics);
         if self.partitions.follow(&parts) {
             self.pending = None;
@@ -278,13 +281,13 @@ impl Mirror {
 
     /// Copies ACLs and quotas if that is due. ACLs are also copied before a topic is created, so
     /// that no record of it comes before its denials.
-    fn copy_access(&mut self, topics: &[Topic]) -> Result<()> {
+    fn copy_access(&mut self, topics: &[SurveyedTopic]) -> Result<()> {
         let of_state =
             |state| topics.iter().filter(move |topic| topic.state == state && topic.partitions > 0);
-        let new = BTreeSet::from_iter(of_state(State::New).map(|topic| topic.name.to_string()));
+        let new = BTreeSet::from_iter(of_state(CopyState::New).map(|topic| topic.name.to_string()));
         let now = Instant::now();
         // Once the last topic is promoted, the target's ACLs and quotas are left alone.
-        let is_due = now >= self.next_access && of_state(State::Mirrored).next().is_some();
+        let is_due = now >= self.next_access && of_state(CopyState::Mirrored).next().is_some();
         // A topic that the target refuses stays new, and must not cost a copy in each round.
         let is_due_for_new = !new.is_subset(&self.new_at_last_acls)
             || !new.is_empty() && now >= self.next_acls_for_new;
@@ -310,18 +313,18 @@ impl Mirror {
 
     /// Creates missing topics and partitions at the target, and copies the settings of some topics.
     /// Returns whether the target has got new partitions.
-    fn follow_settings(&mut self, topics: &[Topic]) -> Result<bool> {
+    fn follow_settings(&mut self, topics: &[SurveyedTopic]) -> Result<bool> {
         let turn = self.next_topic..self.next_topic + TOPICS_PER_ROUND;
         self.next_topic = if turn.end < topics.len() { turn.end } else { 0 };
         let due = topics.iter().enumerate().filter(|(at, topic)| match topic.state {
-            State::New => topic.partitions > 0,
+            CopyState::New => topic.partitions > 0,
             // The settings of a topic for dead letters that a user has named say who may read it.
-            State::Mirrored
+            CopyState::Mirrored
                 if topic.name.starts_with(letters::PREFIX) && topic.named().jobs.is_none() =>
             {
                 true
             }
-            State::Mirrored => turn.contains(at) || topic.parts.len() < topic.partitions,
+            CopyState::Mirrored => turn.contains(at) || topic.parts.len() < topic.partitions,
             _ => false,
         });
         let due = Vec::from_iter(due.map(|(_, topic)| topic));
@@ -333,7 +336,7 @@ impl Mirror {
 
     /// Updates each partition's lag, and moves its start offset at the target up to the source's.
     /// Returns the start and end offsets of the partitions that are being copied.
-    fn measure(&mut self, parts: &[&Part], began_ms: i64) -> Vec<Option<Ends>> {
+    fn measure(&mut self, parts: &[&PartitionPair], began_ms: i64) -> Vec<Option<PairEnds>> {
         let slots = &mut self.partitions.slots;
         let written = Vec::from_iter(parts.iter().map(|part| slots[&part.key].written()));
         let told = parts.iter().zip(self.pair.ends(parts)).zip(written);
@@ -347,8 +350,8 @@ impl Mirror {
 
     fn copy_groups(
         &mut self,
-        parts: &[&Part],
-        ends: &[Option<Ends>],
+        parts: &[&PartitionPair],
+        ends: &[Option<PairEnds>],
         read: Option<Sides>,
         read_at_ms: i64,
     ) {
@@ -408,7 +411,7 @@ impl Mirror {
         self.notes.tell_all(failures);
     }
 
-    fn report(&mut self, topics: &[Topic]) {
+    fn report(&mut self, topics: &[SurveyedTopic]) {
         self.progress.clear();
         if self.unpromoted.is_empty() {
             self.notes.tell("the source has no topic to copy; waiting for one".into());
@@ -417,20 +420,22 @@ impl Mirror {
         for topic in topics {
             let name = topic.name.as_str();
             match topic.state {
-                State::Deleted => {
+                CopyState::Deleted => {
                     self.notes.tell(format!("topic {name} isn't copied: {DELETED}"));
                     continue;
                 }
-                State::Open | State::Promoted => {
+                CopyState::Open | CopyState::Promoted => {
                     self.notes.tell(format!("topic {name} is open to producers, and isn't copied"));
                     continue;
                 }
-                State::Stopped(why) => self.notes.tell(format!("topic {name} has stopped: {why}")),
-                State::New | State::Mirrored => {}
+                CopyState::Stopped(why) => {
+                    self.notes.tell(format!("topic {name} has stopped: {why}"))
+                }
+                CopyState::New | CopyState::Mirrored => {}
             }
             let own = Vec::from_iter(topic.parts.iter().filter_map(|part| slots.get(&part.key)));
             let complete_at_ms = own.iter().map(|slot| slot.reached.at_ms).min().unwrap_or(0);
-            self.progress.push(Progress {
+            self.progress.push(TopicProgress {
                 topic: name.to_owned(),
                 lag: own.iter().fold(0, |sum, slot| slot.lag.saturating_add(sum)),
                 complete_at_ms: complete_at_ms.max(self.started_ms),
@@ -468,7 +473,7 @@ mod tests {
         let ends = BTreeMap::from([(kept.clone(), 20), (stopped, 20)]);
         let pending = Pending { groups: Sides::default(), ends, read_at_ms: 0 };
         for (end, source_end, highest) in [(10, 12, None), (14, 30, None), (15, 15, Some(15))] {
-            let ends = Ends { source_start: 0, start: 0, end, source_end };
+            let ends = PairEnds { source_start: 0, start: 0, end, source_end };
             let expected = highest.map(|offset| [(kept.clone(), 0..offset)].into());
             assert_eq!(pending.reached(&[(&kept, ends)].into()), expected);
         }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::survey::Part;
+use super::survey::PartitionPair;
 
 /// How many bytes may wait for the writers, and how many all readers together fetch at a time.
 const BYTES_MAX: usize = 24 << 20;
@@ -21,8 +21,8 @@ const FETCH_BYTES_MAX: usize = 4 << 20;
 const LOAD_BYTES: usize = 256;
 
 /// A partition that is being copied.
-pub(super) struct Stream {
-    pub part: Part,
+pub(super) struct PartitionStream {
+    pub part: PartitionPair,
     /// The end offset up to which the target has acknowledged this partition's records.
     pub written: AtomicI64,
     /// The target has all records that the source had at this time, in milliseconds since 1970.
@@ -31,7 +31,7 @@ pub(super) struct Stream {
     pub ended: OnceLock<String>,
 }
 
-impl Stream {
+impl PartitionStream {
     pub(super) fn end(&self, why: &str) {
         self.ended.get_or_init(|| why.to_owned());
     }
@@ -59,7 +59,7 @@ pub(super) struct Flow {
 /// Batches of one partition on their way to a writer thread. They count against the mirror's memory
 /// limit until they are dropped.
 pub(super) struct Load {
-    pub stream: Arc<Stream>,
+    pub stream: Arc<PartitionStream>,
     pub copied_range: Bytes,
     /// The partition's end offset at the target after these batches are written.
     pub end: i64,
@@ -96,7 +96,7 @@ impl Flow {
     /// to that limit.
     pub(super) fn load(
         self: &Arc<Flow>,
-        stream: Arc<Stream>,
+        stream: Arc<PartitionStream>,
         copied_range: Bytes,
         end: i64,
     ) -> Load {

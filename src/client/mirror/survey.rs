@@ -8,7 +8,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{MetadataResponse, TopicName};
 use uuid::Uuid;
 
-use crate::cluster::{self, Cluster, Key, metadata_request};
+use crate::cluster::{self, Cluster, PartitionName, metadata_request};
 use crate::command_line::UsageError;
 use crate::connection::{check, code_of, explained, is_denial};
 use crate::settings::{Of, value_of, values};
@@ -21,7 +21,7 @@ use hutong_protocol::model::letters;
 /// The most bytes that the value of the `hutong.mirror.source` setting may have.
 const MARK_BYTES_MAX: usize = 1024;
 
-/// Why a topic is [`State::Deleted`].
+/// Why a topic is [`CopyState::Deleted`].
 pub const DELETED: &str =
     "it was promoted and then deleted, so only 'hutong mirror run --anew' copies it again";
 const GONE: &str = "the source has no such topic any more, or hides it: keep the copy with \
@@ -31,7 +31,7 @@ const REMADE: &str = "the source's topic isn't the one that was copied, but was 
                       delete it with all its records to have the new one copied";
 
 /// The connections to a mirror's source cluster and target cluster.
-pub struct Pair {
+pub struct ClusterPair {
     pub source: Cluster,
     pub target: Cluster,
     /// What the copies note in place of the source's cluster id, if the source serves a backup.
@@ -49,7 +49,7 @@ pub struct LetterTopics {
 
 /// The relation between a topic of the source and the target's topic of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub enum CopyState {
     /// The target has no topic of this name.
     New,
     Mirrored,
@@ -63,21 +63,21 @@ pub enum State {
     Stopped(&'static str),
 }
 
-impl State {
+impl CopyState {
     /// Whether the target has a copy, which may have stopped.
     pub fn is_copy(self) -> bool {
-        matches!(self, State::Mirrored | State::Stopped(_))
+        matches!(self, CopyState::Mirrored | CopyState::Stopped(_))
     }
 
     /// Whether the topic belongs to the target alone, so that a mirror doesn't touch it.
     pub fn is_left(self) -> bool {
-        matches!(self, State::Open | State::Promoted | State::Deleted)
+        matches!(self, CopyState::Open | CopyState::Promoted | CopyState::Deleted)
     }
 }
 
 /// What decides whether a mirror's options choose a topic.
 #[derive(Clone, Copy, Debug)]
-pub struct Named<'a> {
+pub struct TopicTraits<'a> {
     pub name: &'a str,
     /// For a topic that the source has made for dead letters, the topic of their jobs. Its user
     /// hasn't named it, so it is copied and promoted together with that topic.
@@ -86,11 +86,11 @@ pub struct Named<'a> {
 
 /// A topic of the source, or a copy of one.
 #[derive(Debug)]
-pub struct Topic {
+pub struct SurveyedTopic {
     pub name: TopicName,
-    /// See [`Named::jobs`].
+    /// See [`TopicTraits::jobs`].
     jobs: Option<String>,
-    pub state: State,
+    pub state: CopyState,
     /// The source's cluster id and topic id.
     pub origin: String,
     /// The options of the mirror that has created the topic at the target, unless they were the
@@ -103,13 +103,13 @@ pub struct Topic {
     pub replicas: Option<i16>,
     /// For a mirrored topic, the partitions that both clusters have. For a new, open or promoted
     /// topic, the source's partitions. Otherwise empty.
-    pub parts: Vec<Part>,
+    pub parts: Vec<PartitionPair>,
 }
 
 /// A partition of the source, together with its copy at the target if there is one.
 #[derive(Clone, Debug)]
-pub struct Part {
-    pub key: Key,
+pub struct PartitionPair {
+    pub key: PartitionName,
     pub source: Location,
     pub copy: Option<Location>,
     /// When the copy was created, in milliseconds since 1970.
@@ -118,7 +118,7 @@ pub struct Part {
     pub reached: DatedEnd,
 }
 
-impl Part {
+impl PartitionPair {
     /// The name of the partition's topic, which is the same in both clusters.
     pub fn topic(&self) -> &TopicName {
         let (topic, _) = &self.key;
@@ -142,7 +142,7 @@ pub struct DatedEnd {
 impl DatedEnd {
     /// Returns this end offset of the source if the target's partition still reaches it, and the
     /// default otherwise. A restore of the target from a backup may have shortened the partition.
-    pub(super) fn within(self, ends: Ends) -> DatedEnd {
+    pub(super) fn within(self, ends: PairEnds) -> DatedEnd {
         if self.end <= ends.end { self } else { DatedEnd::default() }
     }
 }
@@ -158,31 +158,31 @@ pub struct Location {
 
 /// The start and end offsets of a partition at the source, and of its copy at the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ends {
+pub struct PairEnds {
     pub source_start: i64,
     pub start: i64,
     pub end: i64,
     pub source_end: i64,
 }
 
-impl Ends {
+impl PairEnds {
     /// How many offsets are left to copy.
     pub fn lag(&self) -> i64 {
         (self.source_end - self.end.max(self.source_start)).max((self.source_end > self.end).into())
     }
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for PartitionPair {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "partition {} of topic {}", self.number(), self.topic().as_str())
     }
 }
 
 /// The partitions of the mirrored topics.
-pub fn mirrored(topics: &[Topic]) -> Vec<&Part> {
+pub fn mirrored(topics: &[SurveyedTopic]) -> Vec<&PartitionPair> {
     topics
         .iter()
-        .filter(|topic| topic.state == State::Mirrored)
+        .filter(|topic| topic.state == CopyState::Mirrored)
         .flat_map(|topic| &topic.parts)
         .collect()
 }
@@ -215,7 +215,7 @@ pub fn check_target(target: &mut Cluster) -> Result<()> {
 /// Where a topic of the target has come from.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Descent {
-    /// It is a copy of this origin. See [`Topic::origin`].
+    /// It is a copy of this origin. See [`SurveyedTopic::origin`].
     Copy(String),
     /// A copy of this origin was promoted under the topic's name. The topic may be a later one.
     Promoted(String),
@@ -294,21 +294,24 @@ impl LetterTopics {
     }
 }
 
-impl Pair {
-    pub fn new(source: Cluster, target: Cluster) -> Pair {
-        Pair { source, target, source_name: None, letter_topics: LetterTopics::default() }
+impl ClusterPair {
+    pub fn new(source: Cluster, target: Cluster) -> ClusterPair {
+        ClusterPair { source, target, source_name: None, letter_topics: LetterTopics::default() }
     }
 
     /// Reads the wanted topics of both clusters, and returns them sorted by name. Kafka's internal
     /// topics are never among them.
-    pub fn survey(&mut self, is_wanted: &dyn Fn(Named<'_>) -> bool) -> Result<Vec<Topic>> {
+    pub fn survey(
+        &mut self,
+        is_wanted: &dyn Fn(TopicTraits<'_>) -> bool,
+    ) -> Result<Vec<SurveyedTopic>> {
         let (target, memory) =
             with_memory(&mut self.target, None).context("can't ask the target")?;
         let source = self.source.metadata(None).context("can't ask the source")?;
         let jobs = self.letter_topics.among(&mut self.source, &source.topics);
         let jobs = jobs.context("can't ask the source")?;
         let is_wanted =
-            |name: &str| is_wanted(Named { name, jobs: jobs.get(name).map(String::as_str) });
+            |name: &str| is_wanted(TopicTraits { name, jobs: jobs.get(name).map(String::as_str) });
         let by_name = |topics: Vec<MetadataResponseTopic>| {
             let wanted =
                 topics.into_iter().filter(|topic| !topic.is_internal).filter_map(|topic| {
@@ -330,18 +333,18 @@ impl Pair {
             let promoted = memory.as_ref().and_then(|memory| memory.promoted.get(name.as_str()));
             let was_promoted = promoted == Some(&origin);
             let jobs = jobs.get(name.as_str()).cloned();
-            all.push(Topic {
+            all.push(SurveyedTopic {
                 jobs,
-                ..Topic::new(name, origin, &topic, copy.as_ref(), was_promoted)
+                ..SurveyedTopic::new(name, origin, &topic, copy.as_ref(), was_promoted)
             });
         }
         for (name, copy) in copies {
             if let Some(origin) = source_of(&copy).filter(|origin| origin.starts_with(&cluster_id))
             {
-                all.push(Topic {
+                all.push(SurveyedTopic {
                     name,
                     jobs: None,
-                    state: State::Stopped(GONE),
+                    state: CopyState::Stopped(GONE),
                     origin: origin.into(),
                     options: String::new(),
                     partitions: copy.partitions.len(),
@@ -356,7 +359,7 @@ impl Pair {
 
     /// Requests the start and end offsets of these partitions in both clusters. Returns them, or
     /// the reason why they aren't known.
-    pub fn ends(&mut self, parts: &[&Part]) -> Vec<Result<Ends, String>> {
+    pub fn ends(&mut self, parts: &[&PartitionPair]) -> Vec<Result<PairEnds, String>> {
         let mut found = vec![Ok([0; 4]); parts.len()];
         // A mirror may be writing meanwhile. The target's offsets are requested after the source's
         // start offset and before its end offset. So the target's end never wrongly seems to lie
@@ -368,7 +371,8 @@ impl Pair {
                 false => (&mut self.target, "target"),
             };
             let open = parts.iter().enumerate().filter(|(at, _)| found[*at].is_ok());
-            let location = |part: &Part| if is_source { Some(part.source) } else { part.copy };
+            let location =
+                |part: &PartitionPair| if is_source { Some(part.source) } else { part.copy };
             let open = open.filter_map(|(at, part)| Some((location(part)?.leader, at)));
             for (leader, own) in by_leader(open) {
                 let keys = Vec::from_iter(own.iter().map(|at| parts[*at].key.clone()));
@@ -381,7 +385,7 @@ impl Pair {
                 }
             }
         }
-        let ends = |[source_start, start, end, source_end]: [i64; 4]| Ends {
+        let ends = |[source_start, start, end, source_end]: [i64; 4]| PairEnds {
             source_start,
             start,
             end,
@@ -394,7 +398,7 @@ impl Pair {
 fn offsets(
     cluster: &mut Cluster,
     leader: i32,
-    keys: &[Key],
+    keys: &[PartitionName],
     time: i64,
 ) -> Vec<Result<i64, String>> {
     let told = match leader {
@@ -416,22 +420,22 @@ pub(super) fn by_leader<T>(items: impl Iterator<Item = (i32, T)>) -> BTreeMap<i3
     sorted
 }
 
-impl Topic {
+impl SurveyedTopic {
     fn new(
         name: TopicName,
         origin: String,
         source: &MetadataResponseTopic,
         copy: Option<&MetadataResponseTopic>,
         was_promoted: bool,
-    ) -> Topic {
+    ) -> SurveyedTopic {
         let mark = copy.and_then(source_of).map(|mark| mark.rsplit_once('@').unwrap_or((mark, "")));
         let (state, counted) = match (copy, mark) {
-            (None, _) if was_promoted => (State::Deleted, source),
-            (None, _) => (State::New, source),
-            (_, None) if was_promoted => (State::Promoted, source),
-            (_, None) => (State::Open, source),
-            (_, Some((of, _))) if of == origin => (State::Mirrored, source),
-            (Some(copy), _) => (State::Stopped(REMADE), copy),
+            (None, _) if was_promoted => (CopyState::Deleted, source),
+            (None, _) => (CopyState::New, source),
+            (_, None) if was_promoted => (CopyState::Promoted, source),
+            (_, None) => (CopyState::Open, source),
+            (_, Some((of, _))) if of == origin => (CopyState::Mirrored, source),
+            (Some(copy), _) => (CopyState::Stopped(REMADE), copy),
         };
         let rest = mark.map_or("", |(_, rest)| rest);
         let (since, options) = rest.split_once(' ').unwrap_or((rest, ""));
@@ -440,11 +444,17 @@ impl Topic {
         let copies = copy.map(locations).unwrap_or_default();
         let parts = locations(source).into_iter().filter_map(|(number, source)| {
             let (copy, reached) = (copies.get(&number).copied(), DatedEnd::default());
-            let is_listed = matches!(state, State::New | State::Open | State::Promoted)
-                || state == State::Mirrored && copy.is_some();
-            is_listed.then(|| Part { key: (name.clone(), number), source, copy, since_ms, reached })
+            let is_listed = matches!(state, CopyState::New | CopyState::Open | CopyState::Promoted)
+                || state == CopyState::Mirrored && copy.is_some();
+            is_listed.then(|| PartitionPair {
+                key: (name.clone(), number),
+                source,
+                copy,
+                since_ms,
+                reached,
+            })
         });
-        Topic {
+        SurveyedTopic {
             parts: parts.collect(),
             name,
             jobs: None,
@@ -456,8 +466,8 @@ impl Topic {
         }
     }
 
-    pub fn named(&self) -> Named<'_> {
-        Named { name: &self.name, jobs: self.jobs.as_deref() }
+    pub fn named(&self) -> TopicTraits<'_> {
+        TopicTraits { name: &self.name, jobs: self.jobs.as_deref() }
     }
 
     /// Builds the value of `hutong.mirror.source` for a topic that is created at the target now.

@@ -11,7 +11,7 @@ use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
 use super::stream::{Flow, Load};
-use super::survey::{Ends, Part, by_leader};
+use super::survey::{PairEnds, PartitionPair, by_leader};
 use crate::cluster::{Cluster, Dialer};
 use crate::connection::{Connection, check};
 use hutong_protocol::kafka::mirror::{CopiedRange, FROM_BYTES, MIRROR_ACKS};
@@ -53,7 +53,7 @@ pub(super) fn run(dialer: &Dialer, queue: &Receiver<Load>, flow: &Arc<Flow>) {
 
 /// Sends batches for several partitions in one Produce request. Returns the outcome for each entry
 /// of `all`.
-fn write(connection: &mut Connection, all: &[(&Part, Bytes)]) -> Result<Vec<Result<()>>> {
+fn write(connection: &mut Connection, all: &[(&PartitionPair, Bytes)]) -> Result<Vec<Result<()>>> {
     let topics = all.iter().map(|(part, copied_range)| {
         let data = PartitionProduceData::default().with_index(part.number());
         TopicProduceData::default()
@@ -73,7 +73,10 @@ fn write(connection: &mut Connection, all: &[(&Part, Bytes)]) -> Result<Vec<Resu
 
 /// Deletes the records at the target that the source has deleted, by moving each partition's start
 /// offset up to the source's. A partition that isn't copied up to that offset is skipped.
-pub fn trim<'a>(target: &mut Cluster, all: impl Iterator<Item = (&'a Part, Ends)>) -> Result<()> {
+pub fn trim<'a>(
+    target: &mut Cluster,
+    all: impl Iterator<Item = (&'a PartitionPair, PairEnds)>,
+) -> Result<()> {
     let behind =
         all.filter(|(_, ends)| ends.start < ends.source_start && ends.source_start <= ends.end);
     let moves = behind.filter_map(|(part, ends)| {

@@ -5,9 +5,9 @@ use std::io;
 
 use bytes::Bytes;
 
-use super::entry::Entry;
+use super::entry::OutgoingRecord;
 use crate::records::now_ms;
-use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, NewRecord, build_full_batch};
 
 /// The most bytes of a batch before compression. Kafka's default limit is a little higher.
 pub(super) const BATCH_BYTES_MAX: usize = 1_000_000;
@@ -15,8 +15,8 @@ pub(super) const BATCH_BYTES_MAX: usize = 1_000_000;
 /// The records that wait to be sent to one partition. Only one batch of a partition is in flight at
 /// a time, so retries can't change the order.
 pub(super) struct Backlog<O> {
-    waiting: VecDeque<Entry<O>>,
-    producer: Producer,
+    waiting: VecDeque<OutgoingRecord<O>>,
+    producer: BatchProducer,
     batch_bytes_max: usize,
     /// The batch under way. A retry must send the same records, or the broker can't recognize it.
     sealed: Option<Sealed>,
@@ -31,18 +31,18 @@ struct Sealed {
 
 impl<O> Backlog<O> {
     /// A partition to which `producer` hasn't written yet.
-    pub fn new(producer: Producer) -> Backlog<O> {
+    pub fn new(producer: BatchProducer) -> Backlog<O> {
         let batch_bytes_max = BATCH_BYTES_MAX;
         Backlog { waiting: VecDeque::new(), producer, batch_bytes_max, sealed: None }
     }
 
     /// Adds a record behind the others.
-    pub fn push(&mut self, entry: Entry<O>) {
+    pub fn push(&mut self, entry: OutgoingRecord<O>) {
         self.waiting.push_back(entry);
     }
 
     /// The first record that isn't acknowledged.
-    pub fn first(&self) -> Option<&Entry<O>> {
+    pub fn first(&self) -> Option<&OutgoingRecord<O>> {
         self.waiting.front()
     }
 
@@ -52,7 +52,7 @@ impl<O> Backlog<O> {
             return Ok(sealed.batch.clone());
         }
         let (mut records, mut bytes) = (0, 0);
-        for size in self.waiting.iter().map(Entry::bytes) {
+        for size in self.waiting.iter().map(OutgoingRecord::bytes) {
             if records > 0 && bytes + size > self.batch_bytes_max {
                 break;
             }
@@ -74,7 +74,7 @@ impl<O> Backlog<O> {
     /// Drops the batch that the broker has taken, and says where its records came from.
     pub fn acknowledge(&mut self) -> Vec<O> {
         let records = self.sealed.take().map_or(0, |sealed| sealed.records);
-        if self.producer != Producer::NONE {
+        if self.producer != BatchProducer::NONE {
             // After the largest number, a sequence goes on with 0.
             let next = self.producer.base_sequence.wrapping_add(records as i32);
             self.producer.base_sequence = next & i32::MAX;
@@ -97,7 +97,7 @@ impl<O> Backlog<O> {
     }
 
     /// Continues with a new producer id, after the broker has refused the old one.
-    pub fn restart(&mut self, producer: Producer) {
+    pub fn restart(&mut self, producer: BatchProducer) {
         self.producer = producer;
         self.sealed = None;
     }

@@ -9,7 +9,7 @@ const HEADER_FRAME_BYTES: usize = 8;
 
 /// A record that is to be sent.
 #[derive(Clone, Debug, Default)]
-pub struct Entry<O> {
+pub struct OutgoingRecord<O> {
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
     pub headers: Vec<NewHeader>,
@@ -21,7 +21,7 @@ pub struct Entry<O> {
     pub origin: O,
 }
 
-impl<O> Entry<O> {
+impl<O> OutgoingRecord<O> {
     /// An upper bound for the bytes that the record takes in an uncompressed batch.
     pub fn bytes(&self) -> usize {
         let length = |field: &Option<Vec<u8>>| field.as_ref().map_or(0, Vec::len);

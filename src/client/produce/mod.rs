@@ -8,5 +8,5 @@ mod backlog;
 mod entry;
 mod sender;
 
-pub use entry::Entry;
+pub use entry::OutgoingRecord;
 pub use sender::{Receipts, SendOptions, Sender, new_producer};

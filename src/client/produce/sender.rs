@@ -9,15 +9,15 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 
 use super::backlog::{BATCH_BYTES_MAX, Backlog};
-use super::entry::Entry;
+use super::entry::OutgoingRecord;
 use crate::cluster::{Cluster, topic};
 use crate::connection::{check, in_words};
-use crate::records::leaders::Leaders;
+use crate::records::leaders::PartitionLeaders;
 use crate::records::now_ms;
 use crate::records::retry::{RetryTimeout, is_final};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::partitioner::partition_of_key;
-use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, Producer};
+use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, BatchProducer};
 
 /// The last version of Produce that names topics. Later ones take their ids.
 const PRODUCE_BY_NAME: i16 = 12;
@@ -57,8 +57,8 @@ pub struct Sender<'a, R: Receipts> {
     receipts: R,
     pub cluster: &'a mut Cluster,
     retry_timeout: RetryTimeout,
-    leaders: Leaders,
-    producer: Producer,
+    leaders: PartitionLeaders,
+    producer: BatchProducer,
     backlogs: BTreeMap<i32, Backlog<R::Origin>>,
     /// Records without keys fill a batch of one partition before they move to the next, so a short
     /// input keeps its order. `keyless_start`, modulo the partition count, is the first partition
@@ -95,7 +95,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
 
     /// Writes as a producer that the caller has got from [`new_producer`]. If another sender has
     /// sent the same records as that producer, the brokers don't write them again.
-    pub fn writing_as(self, producer: Producer) -> Self {
+    pub fn writing_as(self, producer: BatchProducer) -> Self {
         Sender { producer, ..self }
     }
 
@@ -105,7 +105,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
     }
 
     /// Returns when all these records are acknowledged.
-    pub fn send(&mut self, entries: Vec<Entry<R::Origin>>) -> Result<()> {
+    pub fn send(&mut self, entries: Vec<OutgoingRecord<R::Origin>>) -> Result<()> {
         if self.leaders.is_old() {
             self.refresh()?;
         }
@@ -124,7 +124,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
 
     fn refresh(&mut self) -> Result<()> {
         loop {
-            match Leaders::ask(self.cluster, self.options.topic, false) {
+            match PartitionLeaders::ask(self.cluster, self.options.topic, false) {
                 Ok(leaders) => {
                     self.leaders = leaders;
                     return Ok(());
@@ -134,7 +134,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
         }
     }
 
-    fn place(&mut self, entry: Entry<R::Origin>) -> Result<()> {
+    fn place(&mut self, entry: OutgoingRecord<R::Origin>) -> Result<()> {
         let count = self.leaders.count() as usize;
         let partition = match (entry.partition, &entry.key) {
             (Some(chosen), _) => chosen,
@@ -233,9 +233,11 @@ fn find_or_create(
     cluster: &mut Cluster,
     topic: &str,
     retry_timeout: &RetryTimeout,
-) -> Result<Leaders> {
+) -> Result<PartitionLeaders> {
     for _ in 0..CREATION_TRIES {
-        if let Some(leaders) = retry_timeout.retry(|| Leaders::find(cluster, topic, true))? {
+        if let Some(leaders) =
+            retry_timeout.retry(|| PartitionLeaders::find(cluster, topic, true))?
+        {
             return Ok(leaders);
         }
         std::thread::sleep(CREATION_PAUSE);
@@ -244,7 +246,7 @@ fn find_or_create(
 }
 
 /// Gets the id and the epoch of an idempotent producer.
-pub fn new_producer(cluster: &mut Cluster, retry_timeout: &RetryTimeout) -> Result<Producer> {
+pub fn new_producer(cluster: &mut Cluster, retry_timeout: &RetryTimeout) -> Result<BatchProducer> {
     // The metadata request switches to another broker if the last one has failed.
     cluster.metadata(Some(&[]))?;
     let request = InitProducerIdRequest::default().with_transactional_id(None);
@@ -252,8 +254,8 @@ pub fn new_producer(cluster: &mut Cluster, retry_timeout: &RetryTimeout) -> Resu
     // Before Kafka 2.8, the right to write to a topic wasn't enough for an id.
     if ErrorCode(answer.error_code) == ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
         retry_timeout.warn("this user gets no producer id, so a retry may write a record twice");
-        return Ok(Producer::NONE);
+        return Ok(BatchProducer::NONE);
     }
     check(answer.error_code, None).context("can't get a producer id")?;
-    Ok(Producer { id: *answer.producer_id, epoch: answer.producer_epoch, base_sequence: 0 })
+    Ok(BatchProducer { id: *answer.producer_id, epoch: answer.producer_epoch, base_sequence: 0 })
 }

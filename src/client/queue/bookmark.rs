@@ -16,7 +16,7 @@ use super::leaders::{Led, job_lists};
 use crate::cluster::Cluster;
 use crate::connection::check;
 use crate::group::coordinator::{Committed, group_id};
-use crate::records::leaders::Leaders;
+use crate::records::leaders::PartitionLeaders;
 use hutong_protocol::kafka::job_fields::{JobList, RANGES_MAX, SENT_TAG, SentLetters, bookmark_of};
 
 /// How many letters of a partition can be sent before their turn.
@@ -38,7 +38,12 @@ impl Bookmark {
     }
 
     /// Finds out which letters of a partition were sent. Its first letter is at offset `earliest`.
-    pub fn progress(&self, cluster: &mut Cluster, at: &Led, earliest: i64) -> Result<Progress> {
+    pub fn progress(
+        &self,
+        cluster: &mut Cluster,
+        at: &Led,
+        earliest: i64,
+    ) -> Result<ResentLetters> {
         let queue = self.queues.get(&at.key);
         // Taking silence for an empty bookmark would send all letters once more.
         check(queue.map_or(0, |queue| queue.error.0), None)
@@ -62,7 +67,7 @@ impl Bookmark {
             (start, _) => start,
         };
         let (id, at, has_queue) = (self.id.clone(), at.clone(), start.is_some());
-        Ok(Progress { id, at, has_queue, altered: altered.copied(), from, sent })
+        Ok(ResentLetters { id, at, has_queue, altered: altered.copied(), from, sent })
     }
 }
 
@@ -79,7 +84,7 @@ fn gaps(start: i64, list: &JobList) -> Vec<Range<i64>> {
 
 /// The letters of one partition that were sent back.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(super) struct ResentLetters {
     id: String,
     at: Led,
     has_queue: bool,
@@ -90,7 +95,7 @@ pub(super) struct Progress {
     sent: Vec<Range<i64>>,
 }
 
-impl Progress {
+impl ResentLetters {
     /// Whether the letter at an offset needn't be sent any more.
     pub fn is_sent(&self, offset: i64) -> bool {
         offset < self.from || self.sent.iter().any(|sent| sent.contains(&offset))
@@ -145,7 +150,7 @@ impl Progress {
             .with_group_id(Some(group_id(&self.id)))
             .with_unknown_tagged_field(SENT_TAG, sent.encode().into());
         let (topic, partition) = &self.at.key;
-        let leader = Leaders::ask(cluster, topic, false)?.of(*partition)?;
+        let leader = PartitionLeaders::ask(cluster, topic, false)?.of(*partition)?;
         let answer = cluster.broker(leader)?.send(&request)?;
         check(answer.error_code, answer.error_message.as_ref())?;
         let told = answer.responses.iter().flat_map(|topic| &topic.partitions).next();

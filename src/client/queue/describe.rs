@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 
 use crate::cluster::Cluster;
 use crate::connection::check;
-use crate::group::consumer_group::{ConsumerGroup, Member};
+use crate::group::consumer_group::{ConsumerGroup, MemberDescription};
 use crate::group::coordinator::{Committed, Subject, group_id};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::job_fields::{LETTERS_TAG, LetterTopics};
@@ -26,7 +26,7 @@ pub const SHARE: &str = "share";
 
 /// A share group's queue in one partition.
 #[derive(Clone, Copy, Debug)]
-pub struct Queue {
+pub struct DescribedQueue {
     /// `None` if the group hasn't begun to read the partition, or its leader hasn't answered.
     pub start: Option<i64>,
     /// The counts of the queue's records by state. Only Hutong reports them.
@@ -36,7 +36,7 @@ pub struct Queue {
 }
 
 /// The queues of a share group, by partition.
-pub type Queues = BTreeMap<(TopicName, i32), Queue>;
+pub type Queues = BTreeMap<(TopicName, i32), DescribedQueue>;
 
 /// A share group with its members. `None` if there is none with this id.
 pub fn share_group(cluster: &mut Cluster, id: &str) -> Result<Option<ConsumerGroup>> {
@@ -61,7 +61,7 @@ pub fn share_group(cluster: &mut Cluster, id: &str) -> Result<Option<ConsumerGro
         let partitions = topics.flat_map(|topic| {
             topic.partitions.iter().map(|number| (topic.topic_name.clone(), *number))
         });
-        Member {
+        MemberDescription {
             id: member.member_id.to_string(),
             instance: None,
             client: member.client_id.to_string(),
@@ -154,7 +154,7 @@ pub(crate) fn queues_of(
             let state = field.and_then(|bytes| QueueState::of_field(bytes).ok());
             let start = Some(partition.start_offset)
                 .filter(|start| *start >= 0 && partition.error_code == 0);
-            let queue = Queue { start, state, error: ErrorCode(partition.error_code) };
+            let queue = DescribedQueue { start, state, error: ErrorCode(partition.error_code) };
             ((topic.topic_name.clone(), partition.partition_index), queue)
         })
     });
@@ -167,7 +167,7 @@ pub fn starts(queues: &Queues) -> Committed {
 }
 
 /// The sum of these queues. `None` unless each has a state.
-pub fn sum<'a>(mut queues: impl Iterator<Item = &'a Queue>) -> Option<QueueState> {
+pub fn sum<'a>(mut queues: impl Iterator<Item = &'a DescribedQueue>) -> Option<QueueState> {
     let first = queues.next()?.state?;
     queues.try_fold(first, |mut sum, queue| {
         sum.add(&queue.state?);

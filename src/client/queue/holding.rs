@@ -19,7 +19,7 @@ const AUTO: &str = "auto";
 
 /// A share group's queues in one topic.
 #[derive(Debug)]
-pub struct Subscription {
+pub struct SubscribedQueues {
     pub group: String,
     pub topic: String,
     pub has_members: bool,
@@ -32,7 +32,7 @@ pub struct Subscription {
 pub fn subscriptions(
     cluster: &mut Cluster,
     goes_on: impl FnMut(usize) -> bool,
-) -> Result<Vec<Subscription>> {
+) -> Result<Vec<SubscribedQueues>> {
     let listed = groups_of_all(cluster, Filter { states: &[], kinds: &[SHARE.to_owned()] })?;
     let mut all = Vec::new();
     for group in standings(cluster, listed, goes_on) {
@@ -40,7 +40,7 @@ pub fn subscriptions(
         for ((topic, _), queue) in &group.queues {
             sums.entry(topic.as_str()).or_default().add(&queue.state.unwrap_or_default());
         }
-        all.extend(sums.into_iter().map(|(topic, state)| Subscription {
+        all.extend(sums.into_iter().map(|(topic, state)| SubscribedQueues {
             group: group.id.clone(),
             topic: topic.to_owned(),
             has_members: group.has_members(),

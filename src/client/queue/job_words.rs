@@ -1,6 +1,6 @@
 //! Says what has happened to a job, and what happens next. Commands and the web UI use these words.
 
-use hutong_protocol::kafka::job_fields::{Fate, JobList, JobRange, JobState};
+use hutong_protocol::kafka::job_fields::{JobFate, JobList, JobRange, JobState};
 
 /// The state of a job in one word, as in the counts of a queue.
 pub fn state_name(range: &JobRange) -> &'static str {
@@ -45,7 +45,7 @@ pub(super) fn in_words(range: &JobRange, list: &JobList) -> String {
         JobState::Dying { is_rejected } => {
             let why = if is_rejected { "was rejected" } else { &failed };
             let place = match &list.fate {
-                Fate::Letter(Some(topic)) => format!(" to {topic}"),
+                JobFate::Letter(Some(topic)) => format!(" to {topic}"),
                 _ => String::new(),
             };
             return format!("offset {first} {why}, and waits until its letter is written{place}");
@@ -62,10 +62,10 @@ pub(super) fn in_words(range: &JobRange, list: &JobList) -> String {
         return format!("offset {first} is delivered {when}");
     }
     let fate = match &list.fate {
-        Fate::Letter(Some(topic)) => format!("goes to {topic}"),
-        Fate::Letter(None) => "gets a dead letter".to_owned(),
-        Fate::Stays => "stays in its topic".to_owned(),
-        Fate::Dropped => "is dropped".to_owned(),
+        JobFate::Letter(Some(topic)) => format!("goes to {topic}"),
+        JobFate::Letter(None) => "gets a dead letter".to_owned(),
+        JobFate::Stays => "stays in its topic".to_owned(),
+        JobFate::Dropped => "is dropped".to_owned(),
     };
     let unless = if deliveries + 1 >= max { "if that fails" } else { "if it keeps failing" };
     format!("offset {first} {failed}, is tried again {when}, and then {fate} {unless}")

@@ -14,9 +14,9 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use super::describe::Queues;
 use super::job_words::in_words;
 use super::leaders::{Led, job_lists};
-use crate::cluster::{Cluster, Key};
+use crate::cluster::{Cluster, PartitionName};
 use crate::records::Record;
-use hutong_protocol::kafka::job_fields::{Fate, JobList, JobRange, JobState, Sorting};
+use hutong_protocol::kafka::job_fields::{JobFate, JobList, JobRange, JobState, Sorting};
 use hutong_protocol::kafka::mirror_fields::QUEUES_PER_REQUEST;
 use hutong_protocol::kafka::queue_headers::{due_of, passes, priority_of};
 
@@ -25,7 +25,7 @@ const SCAN_OFFSETS_MAX: i64 = 10_000;
 
 /// Which jobs of a share group are listed.
 #[derive(Clone, Copy, Debug)]
-pub struct Choice<'a> {
+pub struct JobChoice<'a> {
     pub group: &'a str,
     /// Lists each partition's jobs in their order, from this offset on. Without it, the jobs that
     /// were delivered come before all others.
@@ -37,8 +37,8 @@ pub struct Choice<'a> {
 
 /// An unfinished job, or a range of offsets whose records weren't read.
 #[derive(Debug)]
-pub struct Job<T> {
-    pub key: Key,
+pub struct UnfinishedJob<T> {
+    pub key: PartitionName,
     pub job_range: JobRange,
     /// How often the group delivers a job.
     pub deliveries_max: u32,
@@ -51,7 +51,7 @@ pub struct Job<T> {
 /// The first unfinished jobs of a share group, and what holds for all of them.
 #[derive(Debug)]
 pub struct Jobs<T> {
-    pub first: Vec<Job<T>>,
+    pub first: Vec<UnfinishedJob<T>>,
     /// Whether jobs were left out.
     pub has_more: bool,
     pub is_paused: bool,
@@ -75,13 +75,13 @@ struct Rank {
 }
 
 /// The first jobs so far.
-struct Found<T> {
+struct FirstJobs<T> {
     jobs: BTreeMap<Rank, (JobRange, Option<T>)>,
     max: usize,
     has_more: bool,
 }
 
-impl<T> Found<T> {
+impl<T> FirstJobs<T> {
     /// Whether a job of this rank would be among the first.
     fn takes(&mut self, rank: Rank) -> bool {
         let is_full = self.jobs.len() >= self.max;
@@ -105,7 +105,7 @@ impl<T> Found<T> {
 /// their topics, and `show` takes what is needed of each job's record.
 pub fn jobs<T>(
     cluster: &mut Cluster,
-    choice: Choice<'_>,
+    choice: JobChoice<'_>,
     queues: &Queues,
     topics: &[MetadataResponseTopic],
     show: impl Fn(&Record<'_>) -> T,
@@ -114,7 +114,7 @@ pub fn jobs<T>(
     let count = asked.len();
     let lists = ask_leaders(cluster, choice, asked)?;
     let has_more = has_more || lists.iter().any(|(_, list)| list.has_more);
-    let mut found = Found { jobs: BTreeMap::new(), max: choice.count, has_more };
+    let mut found = FirstJobs { jobs: BTreeMap::new(), max: choice.count, has_more };
     let ranked = lists.iter().enumerate().flat_map(|(partition, (_, list))| {
         list.ranges.iter().map(move |job_range| {
             let is_behind_delivered = choice.from.is_none() && job_range.deliveries == 0;
@@ -172,12 +172,12 @@ pub fn jobs<T>(
     let first = found.jobs.into_iter().map(|(rank, (job_range, record))| {
         let (at, list) = &lists[rank.partition];
         let (words, deliveries_max) = (in_words(&job_range, list), list.deliveries_max);
-        Job { key: at.key.clone(), job_range, deliveries_max, words, record }
+        UnfinishedJob { key: at.key.clone(), job_range, deliveries_max, words, record }
     });
     let all = || lists.iter().map(|(_, list)| list);
     let letter_topic = |list: &JobList| match &list.fate {
-        Fate::Letter(topic) => topic.clone(),
-        Fate::Dropped | Fate::Stays => None,
+        JobFate::Letter(topic) => topic.clone(),
+        JobFate::Dropped | JobFate::Stays => None,
     };
     Ok(Jobs {
         first: first.collect(),
@@ -208,7 +208,7 @@ fn worth_asking(queues: &Queues, topics: &[MetadataResponseTopic]) -> (Vec<Led>,
 /// The lists of the partitions whose leaders answer, in the order of the partitions.
 fn ask_leaders(
     cluster: &mut Cluster,
-    choice: Choice<'_>,
+    choice: JobChoice<'_>,
     mut asked: Vec<Led>,
 ) -> Result<Vec<(Led, JobList)>> {
     asked.retain(|at| at.leader >= 0);
@@ -254,7 +254,7 @@ fn add_records<T>(
     cluster: &mut Cluster,
     at: &Led,
     partition: usize,
-    found: &mut Found<T>,
+    found: &mut FirstJobs<T>,
     until: Instant,
     show: &impl Fn(&Record<'_>) -> T,
 ) {

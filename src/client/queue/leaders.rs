@@ -7,11 +7,11 @@ use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::DescribeShareGroupOffsetsRequest;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
-use crate::cluster::{Cluster, Key};
+use crate::cluster::{Cluster, PartitionName};
 use crate::connection::check;
 use crate::records::{FetchOptions, Record, fetch};
 use hutong_protocol::kafka::job_fields::{JOBS_TAG, JobLists, JobsWanted};
-use hutong_protocol::kafka::mirror_fields::Wanted;
+use hutong_protocol::kafka::mirror_fields::WantedQueues;
 use hutong_protocol::model::ids::TopicId;
 
 /// The size of a fetch of records that are only shown.
@@ -22,7 +22,7 @@ const DECOMPRESSED_BYTES_MAX: u64 = 64 << 20;
 /// A partition with its leader.
 #[derive(Clone, Debug)]
 pub(super) struct Led {
-    pub key: Key,
+    pub key: PartitionName,
     pub topic_id: TopicId,
     /// Negative if there is none.
     pub leader: i32,
@@ -83,7 +83,7 @@ pub(super) fn job_lists(
     ranges: usize,
 ) -> Result<Option<JobLists>> {
     let named = partitions.iter().map(Led::named).collect();
-    let queues = Wanted { group: group.to_owned(), partitions: named };
+    let queues = WantedQueues { group: group.to_owned(), partitions: named };
     let wanted = JobsWanted { queues, from, ranges: ranges.try_into().unwrap_or(u16::MAX) };
     let request = DescribeShareGroupOffsetsRequest::default()
         .with_unknown_tagged_field(JOBS_TAG, wanted.encode().into());

@@ -10,7 +10,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use super::bookmark::Bookmark;
 use super::describe::{Queues, queues};
 use super::leaders::Led;
-use crate::cluster::{Cluster, Key};
+use crate::cluster::{Cluster, PartitionName};
 use crate::group::standing::Standing;
 use crate::records::Record;
 use crate::topic::offsets::{Offsets, offsets};
@@ -23,13 +23,13 @@ const SCAN_OFFSETS_MAX: i64 = 10_000;
 
 /// A number of dead letters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Count {
+pub struct LetterCount {
     pub letters: i64,
     /// Whether there may be fewer, because letters of other groups were counted, too.
     pub is_bound: bool,
 }
 
-impl Count {
+impl LetterCount {
     fn add(&mut self, letters: i64, topic: &LetterTopic) {
         self.letters += letters;
         self.is_bound |= letters > 0 && topic.is_shared;
@@ -50,7 +50,7 @@ pub fn count(
     group: &Standing,
     all: &[Standing],
     ends: &Offsets,
-) -> Option<Count> {
+) -> Option<LetterCount> {
     let told = group.letters.as_ref().filter(|told| !told.hides_some)?;
     let id = bookmark_of(&group.id);
     let bookmark = match all.binary_search_by(|listed| listed.id.cmp(&id)) {
@@ -59,7 +59,7 @@ pub fn count(
         _ => &queues(cluster, &id).ok()?,
     };
     let dead = group.queues.values().filter_map(|queue| queue.state).map(|state| state.dead).sum();
-    let mut count = Count::default();
+    let mut count = LetterCount::default();
     for topic in &told.topics {
         let name = crate::cluster::topic(&topic.name);
         let mut partitions = ends.range((name.clone(), 0)..=(name, i32::MAX)).peekable();
@@ -79,7 +79,7 @@ pub fn count(
 #[derive(Debug)]
 pub struct Letter<T> {
     /// The partition and the offset of the letter itself.
-    pub key: Key,
+    pub key: PartitionName,
     pub offset: i64,
     /// When the letter was written, in milliseconds since 1970.
     pub died: i64,
@@ -100,14 +100,14 @@ pub struct Extent {
 /// The unsent dead letters of a share group.
 #[derive(Debug)]
 pub struct Unsent<T> {
-    pub count: Count,
+    pub count: LetterCount,
     /// Whether all this leaves out topics that the user may not describe.
     pub hides_some: bool,
     pub topics: Vec<Extent>,
     /// The first letters that the user may read, by topic, partition and offset.
     pub first: Vec<Letter<T>>,
     /// Where the list would go on.
-    pub next: Option<(Key, i64)>,
+    pub next: Option<(PartitionName, i64)>,
 }
 
 /// Which dead letters of a share group are listed.
@@ -115,7 +115,7 @@ pub struct Unsent<T> {
 pub struct Page<'a> {
     pub group: &'a str,
     /// The partition and the offset at which the list begins.
-    pub from: Option<(Key, i64)>,
+    pub from: Option<(PartitionName, i64)>,
     pub count: usize,
     /// No further records are fetched after this time.
     pub until: Instant,
@@ -134,7 +134,7 @@ pub fn unsent<T>(
         if told.has_bookmark { Bookmark::read(cluster, page.group)? } else { Bookmark::default() };
     let all_ends = offsets(cluster, topics);
     let mut unsent = Unsent {
-        count: Count::default(),
+        count: LetterCount::default(),
         hides_some: told.hides_some,
         topics: Vec::new(),
         first: Vec::new(),

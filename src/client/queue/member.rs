@@ -19,7 +19,7 @@ use hutong_protocol::model::ids::TopicId;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// A member, which may not have joined yet.
-pub struct Member<'a> {
+pub struct QueueConsumer<'a> {
     pub group: &'a str,
     pub id: String,
     /// The topic's id, and the partitions that this member should read.
@@ -31,12 +31,12 @@ pub struct Member<'a> {
     next_beat: Instant,
 }
 
-impl<'a> Member<'a> {
+impl<'a> QueueConsumer<'a> {
     /// A member with a new id.
-    pub fn new(group: &'a str, topic: &'a str) -> Result<Member<'a>> {
+    pub fn new(group: &'a str, topic: &'a str) -> Result<QueueConsumer<'a>> {
         let id = URL_SAFE_NO_PAD.encode(random::<16>().map_err(Error::msg)?);
         let (assigned, next_beat) = ((TopicId([0; 16]), Vec::new()), Instant::now());
-        Ok(Member {
+        Ok(QueueConsumer {
             group,
             id,
             assigned,

@@ -36,7 +36,7 @@ pub struct Acknowledgement {
 }
 
 /// A share session with one broker, which may not be open yet.
-pub struct Session {
+pub struct ShareSession {
     connection: Connection,
     group: String,
     member: String,
@@ -61,10 +61,10 @@ pub struct Acquired {
     ranges: Vec<AcquiredRecords>,
 }
 
-impl Session {
+impl ShareSession {
     /// A session that the first fetch will open.
-    pub fn new(connection: Connection, group: &str, member: &str) -> Session {
-        Session {
+    pub fn new(connection: Connection, group: &str, member: &str) -> ShareSession {
+        ShareSession {
             connection,
             group: group.to_owned(),
             member: member.to_owned(),
@@ -182,8 +182,8 @@ impl Session {
         self.acknowledge_each(verdicts)?.into_values().next().map_or(Ok(()), Err)
     }
 
-    /// Acknowledges records like [`Session::acknowledge`], but returns the error of each partition
-    /// that has one.
+    /// Acknowledges records like [`ShareSession::acknowledge`], but returns the error of each
+    /// partition that has one.
     pub fn acknowledge_each(
         &mut self,
         verdicts: &[Acknowledgement],

@@ -3,7 +3,7 @@
 use super::*;
 use hutong_protocol::kafka::crc::crc32c;
 use hutong_protocol::kafka::record_batch::{
-    CODEC_ZSTD, NewRecord, Producer, build_full_batch, set_base_offset_and_epoch,
+    BatchProducer, CODEC_ZSTD, NewRecord, build_full_batch, set_base_offset_and_epoch,
 };
 
 const TRANSACTIONAL: u8 = 0x10;
@@ -12,7 +12,7 @@ const MARKER: u8 = 0x30;
 /// Two records of 1000 bytes. `change` may alter the batch before its crc is set.
 fn batch(offset: i64, id: i64, codec: u8, change: impl Fn(&mut [u8])) -> Vec<u8> {
     let record = NewRecord { value: Some(&[7; 1000]), ..NewRecord::default() };
-    let producer = Producer { id, ..Producer::NONE };
+    let producer = BatchProducer { id, ..BatchProducer::NONE };
     let mut batch =
         build_full_batch([(record, &[][..]); 2].into_iter(), 0, producer, codec).unwrap();
     set_base_offset_and_epoch(&mut batch, offset, 0);

@@ -17,9 +17,9 @@ use uuid::Uuid;
 
 use crate::cluster::{Cluster, text, topic};
 use crate::connection::check;
-use crate::records::leaders::Leaders;
+use crate::records::leaders::PartitionLeaders;
 use crate::settings::{self, Of};
-use hutong_protocol::kafka::trash_fields::{Deletion, Fate};
+use hutong_protocol::kafka::trash_fields::{Deletion, TopicFate};
 use hutong_protocol::model::ids::TopicId;
 
 /// The first version of DeleteTopics that names topics by name or by id. Older ones hold names
@@ -115,7 +115,7 @@ pub fn ask_for_partitions(
 /// Deletes the records before these offsets, partition by partition. Each partition that is done
 /// is removed from `left`, so that a caller can try the others again.
 pub fn trim(cluster: &mut Cluster, name: &str, left: &mut BTreeMap<i32, i64>) -> Result<()> {
-    let leaders = Leaders::ask(cluster, name, false)?;
+    let leaders = PartitionLeaders::ask(cluster, name, false)?;
     let mut by_leader = BTreeMap::<_, Vec<_>>::new();
     for (&number, &start) in &*left {
         let partition = DeleteRecordsPartition::default().with_partition_index(number);
@@ -138,8 +138,9 @@ pub fn trim(cluster: &mut Cluster, name: &str, left: &mut BTreeMap<i32, i64>) ->
     Ok(())
 }
 
-/// A topic's name, and the outcome of its deletion. A broker without a trash tells no [`Fate`].
-pub type Deleted = (String, Result<Option<Fate>>);
+/// A topic's name, and the outcome of its deletion. A broker without a trash tells no
+/// [`TopicFate`].
+pub type Deleted = (String, Result<Option<TopicFate>>);
 
 /// An empty request whose deadline comes before the client's own, so that the broker can still say
 /// which node it has waited for.
@@ -162,7 +163,7 @@ pub fn delete(cluster: &mut Cluster, names: &[String], kind: Deletion) -> Result
     })?;
     let outcomes = answer.responses.into_iter().map(|topic| {
         let outcome = check(topic.error_code, topic.error_message.as_ref());
-        let outcome = outcome.map(|()| Fate::of(&topic));
+        let outcome = outcome.map(|()| TopicFate::of(&topic));
         (topic.name.unwrap_or_default().to_string(), outcome)
     });
     Ok(outcomes.collect())

@@ -16,17 +16,17 @@ use serde_json::{Value, json};
 use crate::cluster::{Cluster, topic};
 use crate::connection::many::TOPICS_PER_REQUEST;
 use crate::connection::{Connection, check};
-use hutong_protocol::kafka::move_fields::{Listed, Listing};
+use hutong_protocol::kafka::move_fields::{ListedMove, Listing};
 use hutong_protocol::kafka::partition_group::group_of;
 use hutong_protocol::kafka::replica_fields::factor_while_reassigned;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId};
 
 /// A topic's name and the number of one of its partitions.
-pub type Partition = (String, i32);
+pub type MovedPartition = (String, i32);
 
 /// Where a partition is.
 #[derive(Debug)]
-pub struct Place {
+pub struct PartitionPlace {
     /// The id of the partition's topic, which tells it from earlier topics of the same name.
     pub topic_id: TopicId,
     pub group: RaftGroupId,
@@ -37,7 +37,7 @@ pub struct Place {
 }
 
 /// Listed partitions with their states.
-pub type Moves = BTreeMap<Partition, Listed>;
+pub type Moves = BTreeMap<MovedPartition, ListedMove>;
 
 /// Asks the controller to begin or cancel moves of a topic's partitions. Returns the outcome for
 /// each, with its number.
@@ -78,14 +78,14 @@ pub fn list_at_seed(cluster: &mut Cluster, listing: Listing) -> Result<Moves> {
 }
 
 /// A move's source and target, the size of its partition, and the bytes that are left to copy.
-pub fn numbers(listed: &Listed) -> [Option<u64>; 4] {
-    let Listed::Moving { from, to, progress } = listed else { return [None; 4] };
+pub fn numbers(listed: &ListedMove) -> [Option<u64>; 4] {
+    let ListedMove::Moving { from, to, progress } = listed else { return [None; 4] };
     let [from, to] = [from, to].map(|group| Some(u64::from(group.0)));
     [from, to, progress.map(|told| told.bytes), progress.map(|told| told.bytes_left)]
 }
 
 /// A listed partition as a JSON object.
-pub fn to_json(((topic, partition), listed): (&Partition, &Listed)) -> Value {
+pub fn to_json(((topic, partition), listed): (&MovedPartition, &ListedMove)) -> Value {
     let ((state, reason), [from, to, bytes, bytes_left]) = (listed.in_words(), numbers(listed));
     json!({
         "topic": topic, "partition": partition, "state": state, "reason": reason,
@@ -102,7 +102,7 @@ pub fn add_progress(cluster: &mut Cluster, moves: &mut Moves) -> Result<()> {
         let name = super::metadata::name(&told);
         let moving = told.partitions.iter().filter(|partition| {
             let listed = moves.get(&(name.clone(), partition.partition_index));
-            matches!(listed, Some(Listed::Moving { progress: None, .. }))
+            matches!(listed, Some(ListedMove::Moving { progress: None, .. }))
         });
         leaders.extend(moving.map(|partition| partition.leader_id.0));
     }
@@ -110,8 +110,8 @@ pub fn add_progress(cluster: &mut Cluster, moves: &mut Moves) -> Result<()> {
         let request = Listing::WithCancelled.request();
         let answer = cluster.broker(leader).and_then(|broker| rows(broker.send(&request)?));
         for (partition, told) in answer.unwrap_or_default() {
-            if let Listed::Moving { progress: progress @ Some(_), .. } = told
-                && let Some(Listed::Moving { progress: known, .. }) = moves.get_mut(&partition)
+            if let ListedMove::Moving { progress: progress @ Some(_), .. } = told
+                && let Some(ListedMove::Moving { progress: known, .. }) = moves.get_mut(&partition)
             {
                 *known = progress;
             }
@@ -124,8 +124,8 @@ pub fn add_progress(cluster: &mut Cluster, moves: &mut Moves) -> Result<()> {
 /// that doesn't exist is left out.
 pub fn places<'a>(
     cluster: &mut Cluster,
-    partitions: impl Iterator<Item = &'a Partition>,
-) -> Result<BTreeMap<Partition, Place>> {
+    partitions: impl Iterator<Item = &'a MovedPartition>,
+) -> Result<BTreeMap<MovedPartition, PartitionPlace>> {
     match topics_of(partitions) {
         Some(names) => places_at(cluster.controller()?, &names),
         None => Ok(BTreeMap::new()),
@@ -134,7 +134,10 @@ pub fn places<'a>(
 
 /// Asks a broker for the places of all partitions of these topics, which must be sorted. No names
 /// stand for all topics that the login may describe.
-pub fn places_at(broker: &mut Connection, names: &[String]) -> Result<BTreeMap<Partition, Place>> {
+pub fn places_at(
+    broker: &mut Connection,
+    names: &[String],
+) -> Result<BTreeMap<MovedPartition, PartitionPlace>> {
     if names.len() > TOPICS_PER_REQUEST {
         let mut places = BTreeMap::new();
         for some in names.chunks(TOPICS_PER_REQUEST) {
@@ -156,8 +159,12 @@ pub fn places_at(broker: &mut Connection, names: &[String]) -> Result<BTreeMap<P
                 let replicas = partition.replica_nodes.iter().map(|broker| broker.0).collect();
                 let is_reassigned =
                     factor_while_reassigned(&partition.unknown_tagged_fields).is_some();
-                let place =
-                    Place { topic_id, group: group_of(partition)?, replicas, is_reassigned };
+                let place = PartitionPlace {
+                    topic_id,
+                    group: group_of(partition)?,
+                    replicas,
+                    is_reassigned,
+                };
                 Some(((name.to_string(), partition.partition_index), place))
             });
             places.extend(known);
@@ -171,7 +178,7 @@ pub fn places_at(broker: &mut Connection, names: &[String]) -> Result<BTreeMap<P
 }
 
 /// The names of these partitions' topics, unless there are none.
-fn topics_of<'a>(partitions: impl Iterator<Item = &'a Partition>) -> Option<Vec<String>> {
+fn topics_of<'a>(partitions: impl Iterator<Item = &'a MovedPartition>) -> Option<Vec<String>> {
     let names = BTreeSet::from_iter(partitions.map(|(name, _)| name));
     (!names.is_empty()).then(|| names.into_iter().cloned().collect())
 }
@@ -180,7 +187,7 @@ fn rows(answer: ListPartitionReassignmentsResponse) -> Result<Moves> {
     check(answer.error_code, answer.error_message.as_ref())?;
     let rows = answer.topics.iter().flat_map(|topic| {
         topic.partitions.iter().filter_map(|partition| {
-            Some(((topic.name.to_string(), partition.partition_index), Listed::of(partition)?))
+            Some(((topic.name.to_string(), partition.partition_index), ListedMove::of(partition)?))
         })
     });
     Ok(rows.collect())

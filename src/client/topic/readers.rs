@@ -22,7 +22,7 @@ const STABLE: &str = "Stable";
 
 /// Who reads a topic. Its text is a clause that follows the topic's name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Readers {
+pub struct TopicReaders {
     /// The consumer groups whose members are assigned to the topic.
     groups: BTreeSet<String>,
     /// The clients that have fetched from it on a connection that is still open.
@@ -33,20 +33,20 @@ pub struct Readers {
 
 /// The readers of those among these topics that have some, or may have some. The web UI is no
 /// reader, since it keeps no position.
-pub(super) fn readers(cluster: &mut Cluster, names: &[&str]) -> BTreeMap<String, Readers> {
+pub(super) fn readers(cluster: &mut Cluster, names: &[&str]) -> BTreeMap<String, TopicReaders> {
     let mut all =
-        BTreeMap::from_iter(names.iter().map(|name| (name.to_string(), Readers::default())));
+        BTreeMap::from_iter(names.iter().map(|name| (name.to_string(), TopicReaders::default())));
     if all.is_empty() {
         return all;
     }
     let asked = add_groups(cluster, &mut all).and(add_clients(cluster, &mut all));
     let doubt = asked.err().map(|why| without_code(&why));
     all.values_mut().for_each(|readers| readers.doubt.clone_from(&doubt));
-    all.retain(|_, readers| *readers != Readers::default());
+    all.retain(|_, readers| *readers != TopicReaders::default());
     all
 }
 
-fn add_groups(cluster: &mut Cluster, all: &mut BTreeMap<String, Readers>) -> Result<()> {
+fn add_groups(cluster: &mut Cluster, all: &mut BTreeMap<String, TopicReaders>) -> Result<()> {
     let mut listed = groups_of_all(cluster, Filter::default())?;
     listed.retain(|(_, group)| has_members(&group.group_state) && *group.group_type != *SHARE);
     for group in standings(cluster, listed, |_| true) {
@@ -61,7 +61,7 @@ fn add_groups(cluster: &mut Cluster, all: &mut BTreeMap<String, Readers>) -> Res
     Ok(())
 }
 
-fn add_clients(cluster: &mut Cluster, all: &mut BTreeMap<String, Readers>) -> Result<()> {
+fn add_clients(cluster: &mut Cluster, all: &mut BTreeMap<String, TopicReaders>) -> Result<()> {
     let only = all.keys().next().filter(|_| all.len() == 1);
     let found = connected_clients(cluster, only.map(String::as_str))?;
     let others = || found.all.iter().filter(|client| client.identity.client_id != WEB_UI_CLIENT_ID);
@@ -83,7 +83,7 @@ fn add_clients(cluster: &mut Cluster, all: &mut BTreeMap<String, Readers>) -> Re
     Ok(())
 }
 
-impl fmt::Display for Readers {
+impl fmt::Display for TopicReaders {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kinds = [listed("consumer group", &self.groups), listed("client", &self.clients)];
         let named = Vec::from_iter(kinds.into_iter().flatten()).join(" and by ");

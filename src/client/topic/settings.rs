@@ -17,21 +17,24 @@ const RESOURCE_TOPIC: i8 = 2;
 
 /// The settings of each topic. `None` if the user may not see them, as most producers and consumers
 /// may not.
-pub type Settings = BTreeMap<String, Option<Vec<Described>>>;
+pub type SettingsByTopic = BTreeMap<String, Option<Vec<Described>>>;
 
 /// The settings of those of these topics that exist.
-pub fn settings(cluster: &mut Cluster, names: &[String]) -> Result<Settings> {
+pub fn settings(cluster: &mut Cluster, names: &[String]) -> Result<SettingsByTopic> {
     by_topic(describe(cluster, &Vec::from_iter(names.iter().map(|name| Of::Topic(name))))?)
 }
 
 /// Like [`settings`], but only those that somebody has set.
-pub fn settings_without_defaults(cluster: &mut Cluster, names: &[String]) -> Result<Settings> {
+pub fn settings_without_defaults(
+    cluster: &mut Cluster,
+    names: &[String],
+) -> Result<SettingsByTopic> {
     let topics = Vec::from_iter(names.iter().map(|name| Of::Topic(name)));
     by_topic(crate::settings::describe_set(cluster, &topics)?)
 }
 
-fn by_topic(described: Vec<(String, Result<Vec<Described>>)>) -> Result<Settings> {
-    let mut found = Settings::new();
+fn by_topic(described: Vec<(String, Result<Vec<Described>>)>) -> Result<SettingsByTopic> {
+    let mut found = SettingsByTopic::new();
     for (name, told) in described {
         let topic = printable(&name);
         match told.as_ref().err().and_then(code_of) {

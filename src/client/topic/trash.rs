@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::offsets::{Ends, offsets};
-use super::readers::{Readers, readers};
+use super::readers::{TopicReaders, readers};
 use crate::cluster::{Cluster, metadata_request};
 use crate::connection::{check, code_of};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -40,7 +40,7 @@ const IN_DOUBT: [ErrorCode; 4] = [
 
 /// A topic of the trash that shall come back.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted<'a> {
+pub struct TopicToUndelete<'a> {
     pub id: TopicId,
     /// The name that it shall have.
     pub name: &'a str,
@@ -60,22 +60,22 @@ pub enum Replace {
 
 /// What has become of a topic that shall come back.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum UndeleteOutcome {
     /// It has its name. `replaced` is the new name of the topic that had it.
     Back { replaced: Option<String> },
     /// It stays in the trash, because another topic has the name.
     NameTaken,
     /// It stays in the trash, because the topic that has the name may have readers.
-    NameInUse(Readers),
+    NameInUse(TopicReaders),
 }
 
 /// A topic that shall come back, and what the tries have made of it so far.
 struct Task<'a> {
-    wanted: Wanted<'a>,
+    wanted: TopicToUndelete<'a>,
     /// What the requests for it have asked for. Any of them may have been carried out.
     sent: Vec<Restore>,
     /// `None` until a try has got its response.
-    outcome: Option<Result<Outcome>>,
+    outcome: Option<Result<UndeleteOutcome>>,
 }
 
 impl Task<'_> {
@@ -146,9 +146,9 @@ pub fn brokers(cluster: &mut Cluster) -> Result<Vec<i32>> {
 /// cluster is asked what has happened.
 pub fn undelete(
     cluster: &mut Cluster,
-    all: &[Wanted<'_>],
+    all: &[TopicToUndelete<'_>],
     replace: Replace,
-) -> Result<Vec<Result<Outcome>>> {
+) -> Result<Vec<Result<UndeleteOutcome>>> {
     let mut tasks =
         Vec::from_iter(all.iter().map(|&wanted| Task { wanted, sent: Vec::new(), outcome: None }));
     for some in tasks.chunks_mut(RESTORES_PER_REQUEST_MAX) {
@@ -184,14 +184,14 @@ fn try_to_undelete(cluster: &mut Cluster, tasks: &mut [Task<'_>], replace: Repla
         task.replaced().map(|old| old.new_name.as_str()).chain([task.wanted.name])
     });
     let owners = owners(cluster, names.map(str::to_owned).collect())?;
-    let taken = open.iter().map(|task| task.wanted).filter(|Wanted { id, name }| {
+    let taken = open.iter().map(|task| task.wanted).filter(|TopicToUndelete { id, name }| {
         let is_other = |owner: &TopicId| owner != id && *owner != id.renamed(name);
         replace == Replace::IfUnread && owners.get(*name).is_some_and(is_other)
     });
     let in_use = readers(cluster, &Vec::from_iter(taken.map(|wanted| wanted.name)));
     let mut request = CreateTopicsRequest::default().with_timeout_ms(cluster.timeout_ms());
     for task in &mut open {
-        let Wanted { id, name } = task.wanted;
+        let TopicToUndelete { id, name } = task.wanted;
         task.outcome = None;
         let replaces = match owners.get(name) {
             // An earlier try has succeeded, or somebody else's.
@@ -200,15 +200,15 @@ fn try_to_undelete(cluster: &mut Cluster, tasks: &mut [Task<'_>], replace: Repla
                     owners.get(new_name) == Some(&id.renamed(new_name))
                 };
                 let replaced = task.replaced().find(is_renamed).map(|old| old.new_name.clone());
-                task.outcome = Some(Ok(Outcome::Back { replaced }));
+                task.outcome = Some(Ok(UndeleteOutcome::Back { replaced }));
                 continue;
             }
             Some(_) if replace == Replace::Never => {
-                task.outcome = Some(Ok(Outcome::NameTaken));
+                task.outcome = Some(Ok(UndeleteOutcome::NameTaken));
                 continue;
             }
             Some(_) if in_use.contains_key(name) => {
-                task.outcome = in_use.get(name).cloned().map(Outcome::NameInUse).map(Ok);
+                task.outcome = in_use.get(name).cloned().map(UndeleteOutcome::NameInUse).map(Ok);
                 continue;
             }
             Some(&id) => Some(Replaced { id, new_name: free_name(cluster, name)? }),
@@ -227,7 +227,7 @@ fn try_to_undelete(cluster: &mut Cluster, tasks: &mut [Task<'_>], replace: Repla
     for task in open.into_iter().filter(|task| task.outcome.is_none()) {
         let told = answer.topics.iter().find(|told| told.name.as_str() == task.wanted.name);
         let replaced = task.sent.last().and_then(|sent| sent.replaces.as_ref());
-        let back = Outcome::Back { replaced: replaced.map(|old| old.new_name.clone()) };
+        let back = UndeleteOutcome::Back { replaced: replaced.map(|old| old.new_name.clone()) };
         task.outcome = told
             .map(|result| check(result.error_code, result.error_message.as_ref()).map(|()| back));
     }

@@ -7,7 +7,7 @@ use kafka_protocol::messages::write_txn_markers_request::{
 use kafka_protocol::messages::{EndTxnRequest, WriteTxnMarkersRequest};
 
 use super::ids::{self, ONGOING};
-use super::partitions::{Open, open_in};
+use super::partitions::{OpenTransaction, open_in};
 use crate::cluster::{Cluster, topic};
 use crate::connection::check;
 use crate::group::coordinator::Subject;
@@ -51,7 +51,7 @@ pub fn by_id(cluster: &mut Cluster, id: &str, began: Option<i64>) -> Result<()> 
 pub fn by_place(cluster: &mut Cluster, name: &str, partition: i32, start: i64) -> Result<()> {
     let open = open_in(cluster, name, &[partition])?;
     let found = open.iter().find(|open| open.producer.current_txn_start_offset == start);
-    let Some(Open { leader, producer, .. }) = found else {
+    let Some(OpenTransaction { leader, producer, .. }) = found else {
         bail!(
             "no open transaction begins there; 'hutong transaction describe --topic {name}' shows \
              those that are open"

@@ -23,7 +23,7 @@ pub const OPEN_STATES: [&str; 4] = [ONGOING, "PrepareCommit", "PrepareAbort", "P
 const IDS_PER_REQUEST: usize = 500;
 
 /// A transactional id in a broker's list.
-pub struct Listed {
+pub struct ListedTransaction {
     pub coordinator: i32,
     pub state: String,
     pub producer_id: i64,
@@ -33,7 +33,7 @@ pub struct Listed {
 pub fn list(
     cluster: &mut Cluster,
     request: &ListTransactionsRequest,
-) -> Result<BTreeMap<String, Listed>> {
+) -> Result<BTreeMap<String, ListedTransaction>> {
     let mut found = BTreeMap::new();
     for broker in cluster.metadata(Some(&[]))?.brokers {
         let coordinator = *broker.node_id;
@@ -46,7 +46,7 @@ pub fn list(
             .with_context(|| format!("broker {coordinator} can't list its transactions"))?;
         for told in answer.transaction_states {
             let state = told.transaction_state.to_string();
-            let listed = Listed { coordinator, state, producer_id: *told.producer_id };
+            let listed = ListedTransaction { coordinator, state, producer_id: *told.producer_id };
             found.insert(told.transactional_id.to_string(), listed);
         }
     }
@@ -87,7 +87,7 @@ pub fn open_for(found: &TransactionState) -> Option<Duration> {
 /// Requests the details that ListTransactions lacks for its open transactions, such as their ages.
 pub fn describe_open(
     cluster: &mut Cluster,
-    listed: &BTreeMap<String, Listed>,
+    listed: &BTreeMap<String, ListedTransaction>,
 ) -> Result<BTreeMap<String, TransactionState>> {
     let mut open: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
     for (id, transaction) in

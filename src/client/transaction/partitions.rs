@@ -8,10 +8,10 @@ use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::{DescribeProducersRequest, ListTransactionsRequest};
 
 use super::ids::{self, OPEN_STATES};
-use crate::cluster::{Cluster, Key, text, topic};
+use crate::cluster::{Cluster, PartitionName, text, topic};
 use crate::connection::{check, code_of};
 use crate::group::coordinator::retry_while;
-use crate::records::leaders::Leaders;
+use crate::records::leaders::PartitionLeaders;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The most partitions in one DescribeProducers request, whose response lists all producers of
@@ -19,7 +19,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 const PARTITIONS_PER_REQUEST: usize = 100;
 
 /// A producer's open transaction in one partition.
-pub struct Open {
+pub struct OpenTransaction {
     pub partition: i32,
     pub leader: i32,
     pub producer: ProducerState,
@@ -27,15 +27,23 @@ pub struct Open {
 
 /// The open transactions of a topic, by partition and start offset. An empty list of `partitions`
 /// stands for all.
-pub fn open_in(cluster: &mut Cluster, name: &str, partitions: &[i32]) -> Result<Vec<Open>> {
+pub fn open_in(
+    cluster: &mut Cluster,
+    name: &str,
+    partitions: &[i32],
+) -> Result<Vec<OpenTransaction>> {
     let has_moved = |asked: &Result<_>| {
         asked.as_ref().err().and_then(code_of) == Some(ErrorCode::NOT_LEADER_OR_FOLLOWER)
     };
     retry_while(|| Ok(ask_leaders(cluster, name, partitions)), has_moved)?
 }
 
-fn ask_leaders(cluster: &mut Cluster, name: &str, partitions: &[i32]) -> Result<Vec<Open>> {
-    let leaders = Leaders::find(cluster, name, false)?
+fn ask_leaders(
+    cluster: &mut Cluster,
+    name: &str,
+    partitions: &[i32],
+) -> Result<Vec<OpenTransaction>> {
+    let leaders = PartitionLeaders::find(cluster, name, false)?
         .context("the topic doesn't exist; 'hutong topic list' shows those that do")?;
     let all: Vec<i32> = (0..leaders.count()).collect();
     let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
@@ -53,7 +61,12 @@ fn ask_leaders(cluster: &mut Cluster, name: &str, partitions: &[i32]) -> Result<
     Ok(found)
 }
 
-fn ask_leader(cluster: &mut Cluster, leader: i32, name: &str, led: &[i32]) -> Result<Vec<Open>> {
+fn ask_leader(
+    cluster: &mut Cluster,
+    leader: i32,
+    name: &str,
+    led: &[i32],
+) -> Result<Vec<OpenTransaction>> {
     let asked = TopicRequest::default().with_name(topic(name)).with_partition_indexes(led.into());
     let request = DescribeProducersRequest::default().with_topics(vec![asked]);
     let answer = cluster.broker(leader)?.send(&request)?;
@@ -66,7 +79,7 @@ fn ask_leader(cluster: &mut Cluster, leader: i32, name: &str, led: &[i32]) -> Re
             .active_producers
             .into_iter()
             .filter(|producer| producer.current_txn_start_offset >= 0);
-        found.extend(open.map(|producer| Open { partition, leader, producer }));
+        found.extend(open.map(|producer| OpenTransaction { partition, leader, producer }));
     }
     Ok(found)
 }
@@ -74,8 +87,8 @@ fn ask_leader(cluster: &mut Cluster, leader: i32, name: &str, led: &[i32]) -> Re
 /// The ids of the oldest open transactions in these partitions, as far as the user may know them.
 pub fn holders<'a>(
     cluster: &mut Cluster,
-    keys: impl Iterator<Item = &'a Key>,
-) -> BTreeMap<Key, String> {
+    keys: impl Iterator<Item = &'a PartitionName>,
+) -> BTreeMap<PartitionName, String> {
     let mut by_topic = BTreeMap::<_, Vec<_>>::new();
     keys.for_each(|(name, number)| by_topic.entry(name).or_default().push(*number));
     let mut producers = BTreeMap::new();

@@ -2,14 +2,15 @@
 
 use std::rc::Rc;
 
-use super::classic::{Answer, Caller, Context};
+use super::classic::{Caller, ClassicAnswer, ClassicContext};
 use super::live::Coordinator;
 use super::modern::member::JOIN_EPOCH;
 use super::modern::{
-    ConsumerGroup, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, ModernRecord, Outcome,
+    CallOutcome, ConsumerGroup, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer,
+    ModernRecord,
 };
-use super::outbox::Then;
-use super::record::Record;
+use super::outbox::GroupFollowUp;
+use super::record::GroupRecord;
 use super::registry::LiveGroup;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::time::Time;
@@ -19,7 +20,7 @@ impl Coordinator {
     /// leaves. The answer waits until its records and all earlier records of the group are applied.
     pub(crate) fn consumer_heartbeat(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         env: &Env<'_>,
         caller: Caller,
         group: &str,
@@ -29,11 +30,11 @@ impl Coordinator {
             Ok(()) => self.beat(context, env, group, request),
             Err(error) => Err(error),
         };
-        let Outcome { records, answer } = match beaten {
+        let CallOutcome { records, answer } = match beaten {
             Ok(outcome) => outcome,
-            Err(error) => return self.outbox.answer(caller, Answer::Heartbeat(Err(error))),
+            Err(error) => return self.outbox.answer(caller, ClassicAnswer::Heartbeat(Err(error))),
         };
-        let answer = Answer::Heartbeat(answer);
+        let answer = ClassicAnswer::Heartbeat(answer);
         let went = records.iter().any(|r| matches!(r, ModernRecord::MemberGone { .. }));
         if !(went && self.downgrade(context, env, group, Some((caller, answer.clone())))) {
             self.carry(group, records, caller, answer);
@@ -45,13 +46,13 @@ impl Coordinator {
     /// request.
     fn beat(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         env: &Env<'_>,
         id: &str,
         request: &Heartbeat<'_>,
-    ) -> Result<Outcome<Result<HeartbeatAnswer, GroupError>>, GroupError> {
+    ) -> Result<CallOutcome<Result<HeartbeatAnswer, GroupError>>, GroupError> {
         let joins = request.member_epoch == JOIN_EPOCH;
-        let Outcome { records, answer } = match self.groups.get_mut(id) {
+        let CallOutcome { records, answer } = match self.groups.get_mut(id) {
             Some(LiveGroup::Modern(group)) if joins || group.state().epoch() > 0 => {
                 return Ok(group.ask(id, env, |group| group.heartbeat(request, env)));
             }
@@ -64,7 +65,7 @@ impl Coordinator {
             }
             Some(LiveGroup::Classic(_)) | None => self.begin(context, env, id, request)?,
         };
-        Ok(Outcome { records, answer: Ok(answer) })
+        Ok(CallOutcome { records, answer: Ok(answer) })
     }
 
     /// Handles the first member of a group that is new or empty, and isn't live with the new
@@ -74,11 +75,11 @@ impl Coordinator {
     /// If the member can't join. Then nothing has changed.
     fn begin(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         env: &Env<'_>,
         id: &str,
         request: &Heartbeat<'_>,
-    ) -> Result<Outcome<HeartbeatAnswer>, GroupError> {
+    ) -> Result<CallOutcome<HeartbeatAnswer>, GroupError> {
         let stored = context.store.group(id);
         let past = match self.groups.classic(id) {
             Some(classic) => classic.past.as_deref(),
@@ -95,10 +96,11 @@ impl Coordinator {
         }
         let past = past.cloned().unwrap_or_default();
         let mut group = ConsumerGroup::take_over(past, env);
-        let Outcome { records, answer } = group.ask(id, env, |group| group.heartbeat(request, env));
+        let CallOutcome { records, answer } =
+            group.ask(id, env, |group| group.heartbeat(request, env));
         let answer = answer?;
         self.groups.put(id, LiveGroup::Modern(group));
-        Ok(Outcome { records, answer })
+        Ok(CallOutcome { records, answer })
     }
 
     /// Appends the records of a request. The answer waits until they are applied or, if there are
@@ -108,10 +110,10 @@ impl Coordinator {
         id: &str,
         records: Vec<ModernRecord>,
         caller: Caller,
-        answer: Answer,
+        answer: ClassicAnswer,
     ) {
         if !records.is_empty() {
-            return self.append(id, records, Then::Answer(caller, answer));
+            return self.append(id, records, GroupFollowUp::Answer(caller, answer));
         }
         if self.groups.is_applied(id) {
             self.outbox.answer(caller, answer);
@@ -121,28 +123,28 @@ impl Coordinator {
         self.groups.finish_event(id);
     }
 
-    fn append(&mut self, id: &str, records: Vec<ModernRecord>, then: Then) {
-        let record = Record::Modern { group: id.to_owned(), records };
+    fn append(&mut self, id: &str, records: Vec<ModernRecord>, then: GroupFollowUp) {
+        let record = GroupRecord::Modern { group: id.to_owned(), records };
         let number = self.outbox.propose(record, then);
         self.groups.recorded(id, number);
         self.groups.finish_event(id);
     }
 
     /// Runs the timers that are due in the consumer groups of both protocols.
-    pub fn expire(&mut self, context: Context<'_>, env: &Env<'_>) {
+    pub fn expire(&mut self, context: ClassicContext<'_>, env: &Env<'_>) {
         while let Some(id) = self.groups.next_due(env.now) {
             let Some(LiveGroup::Modern(group)) = self.groups.get_mut(&id) else {
                 self.classic().expire(context, &id);
                 continue;
             };
-            let Outcome { records, answer: gone } = group.expire(env);
+            let CallOutcome { records, answer: gone } = group.expire(env);
             if !gone.is_empty() && self.downgrade(context, env, &id, None) {
                 continue;
             }
             if records.is_empty() {
                 self.groups.finish_event(&id);
             } else {
-                self.append(&id, records, Then::Nothing);
+                self.append(&id, records, GroupFollowUp::Nothing);
             }
         }
     }
@@ -151,7 +153,7 @@ impl Coordinator {
     /// their partitions, and can't commit until they have joined again.
     pub(crate) fn fence(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         env: &Env<'_>,
         id: &str,
         members: &[Rc<str>],
@@ -165,7 +167,7 @@ impl Coordinator {
         };
         let records = group.fence(members, env);
         if !records.is_empty() && !self.downgrade(context, env, id, None) {
-            self.append(id, records, Then::Nothing);
+            self.append(id, records, GroupFollowUp::Nothing);
         }
     }
 

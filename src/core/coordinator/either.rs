@@ -1,8 +1,10 @@
 //! The requests of members of the classic protocol, whichever protocol their group uses.
 
-use super::classic::{Answer, Caller, Context, Fault, Join, Joined, MemberRef, Sync, Synced};
+use super::classic::{
+    Caller, ClassicAnswer, ClassicContext, ClassicRefusal, Join, Joined, MemberRef, Sync, Synced,
+};
 use super::live::Coordinator;
-use super::modern::{ClassicJoin, ConsumerGroup, Env, Outcome, embedded};
+use super::modern::{CallOutcome, ClassicJoin, ConsumerGroup, Env, embedded};
 use super::record::as_millis;
 use super::registry::LiveGroup;
 
@@ -12,7 +14,7 @@ const GROUP_NOT_FOUND_FROM: i16 = 9;
 
 impl Coordinator {
     /// Handles JoinGroup: a member joins, for the first time or again.
-    pub fn join(&mut self, context: Context<'_>, env: &Env<'_>, join: Join) {
+    pub fn join(&mut self, context: ClassicContext<'_>, env: &Env<'_>, join: Join) {
         match self.mixed(&join.group) {
             Some(_) => self.join_mixed(context, env, &join),
             // Not a mixed group. A group of the new protocol without members also comes here, and
@@ -22,17 +24,17 @@ impl Coordinator {
     }
 
     /// Handles SyncGroup: a member asks for its assignment.
-    pub fn sync(&mut self, context: Context<'_>, env: &Env<'_>, sync: Sync) {
+    pub fn sync(&mut self, context: ClassicContext<'_>, env: &Env<'_>, sync: Sync) {
         let Some(group) = self.mixed(&sync.member.group) else {
             return self.classic().sync(context, sync);
         };
         let (caller, member) = (sync.caller, &sync.member);
         let instance = member.instance_id.as_deref();
-        let Outcome { records, answer } =
+        let CallOutcome { records, answer } =
             group.classic_sync(&member.member_id, instance, member.generation, env);
-        let answer = answer.map_err(Fault::from).and_then(|assigned| {
+        let answer = answer.map_err(ClassicRefusal::from).and_then(|assigned| {
             if sync.protocol_type.as_deref().is_some_and(|theirs| theirs != embedded::CONSUMER) {
-                return Err(Fault::InconsistentProtocol);
+                return Err(ClassicRefusal::InconsistentProtocol);
             }
             let member = group.state().members().get(member.member_id.as_str());
             let classic = member.and_then(|member| member.profile.classic.as_ref());
@@ -46,7 +48,7 @@ impl Coordinator {
                 assignment: embedded::to_assignment(version, &assigned, env.topics),
             })
         });
-        self.carry(&member.group, records, caller, Answer::Sync(answer));
+        self.carry(&member.group, records, caller, ClassicAnswer::Sync(answer));
     }
 
     /// A member of a consumer group reports that it is alive. The answer needn't wait for any
@@ -56,26 +58,26 @@ impl Coordinator {
     /// The fault tells the member to join again, or to join as a new member.
     pub fn heartbeat(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         env: &Env<'_>,
         member: &MemberRef,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ClassicRefusal> {
         let group = match self.groups.get_mut(&member.group) {
             Some(LiveGroup::Classic(group)) => return group.heartbeat(context.now.time, member),
             Some(LiveGroup::Modern(group)) => group,
-            None => return Err(Fault::UnknownMember),
+            None => return Err(ClassicRefusal::UnknownMember),
         };
         let instance = member.instance_id.as_deref();
         let outcome = group.classic_heartbeat(&member.member_id, instance, member.generation, env);
         self.groups.finish_event(&member.group);
-        outcome.answer.map_err(Fault::from)
+        outcome.answer.map_err(ClassicRefusal::from)
     }
 
     /// Members leave. Each is named by its id and instance id. A classic group answers at once, and
     /// a group of the new protocol once the departure is recorded.
     pub fn leave(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         env: &Env<'_>,
         caller: Caller,
         group: &str,
@@ -86,11 +88,12 @@ impl Coordinator {
                 self.classic().leave(context, group, member_id, *instance_id)
             });
             let left = left.collect();
-            return self.outbox.answer(caller, Answer::Left(left));
+            return self.outbox.answer(caller, ClassicAnswer::Left(left));
         };
-        let Outcome { records, answer } = live.classic_leave(leaving, env);
-        let left = answer.into_iter().map(|left| left.map(drop).map_err(Fault::from)).collect();
-        self.carry(group, records, caller, Answer::Left(left));
+        let CallOutcome { records, answer } = live.classic_leave(leaving, env);
+        let left =
+            answer.into_iter().map(|left| left.map(drop).map_err(ClassicRefusal::from)).collect();
+        self.carry(group, records, caller, ClassicAnswer::Left(left));
     }
 
     /// Whether a request of this version may commit offsets for this member of a consumer group, or
@@ -100,10 +103,10 @@ impl Coordinator {
     /// The reason why the member may not commit offsets.
     pub fn may_commit(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         member: &MemberRef,
         version: i16,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ClassicRefusal> {
         match self.groups.get_mut(&member.group) {
             Some(LiveGroup::Classic(group)) => return group.may_commit(context.now.time, member),
             Some(LiveGroup::Modern(group)) if !group.state().members().is_empty() => {
@@ -115,9 +118,9 @@ impl Coordinator {
         // Anybody may commit offsets for a group without members.
         match context.store.group(&member.group) {
             _ if member.generation < 0 => Ok(()),
-            Some(_) => Err(Fault::UnknownMember),
-            None if version >= GROUP_NOT_FOUND_FROM => Err(Fault::NoSuchGroup),
-            None => Err(Fault::IllegalGeneration),
+            Some(_) => Err(ClassicRefusal::UnknownMember),
+            None if version >= GROUP_NOT_FOUND_FROM => Err(ClassicRefusal::NoSuchGroup),
+            None => Err(ClassicRefusal::IllegalGeneration),
         }
     }
 
@@ -130,23 +133,24 @@ impl Coordinator {
         }
     }
 
-    fn join_mixed(&mut self, context: Context<'_>, env: &Env<'_>, join: &Join) {
+    fn join_mixed(&mut self, context: ClassicContext<'_>, env: &Env<'_>, join: &Join) {
         let (id, caller) = (join.group.as_str(), join.caller);
-        let refused = |fault| Answer::Join(Joined::refused(fault, join.member_id.clone()));
+        let refused = |fault| ClassicAnswer::Join(Joined::refused(fault, join.member_id.clone()));
         let bounds = context.settings.session_timeout_min..=context.settings.session_timeout_max;
         if !bounds.contains(&join.session_timeout) {
-            return self.outbox.answer(caller, refused(Fault::InvalidSessionTimeout));
+            return self.outbox.answer(caller, refused(ClassicRefusal::InvalidSessionTimeout));
         }
         if join.member_id.is_empty() && join.instance_id.is_none() && join.takes_id_first {
-            let refused = Joined::refused(Fault::MemberIdRequired, join.new_member_id.clone());
-            return self.outbox.answer(caller, Answer::Join(refused));
+            let refused =
+                Joined::refused(ClassicRefusal::MemberIdRequired, join.new_member_id.clone());
+            return self.outbox.answer(caller, ClassicAnswer::Join(refused));
         }
         if !self.has_room_for(context, join) {
-            return self.outbox.answer(caller, refused(Fault::GroupFull));
+            return self.outbox.answer(caller, refused(ClassicRefusal::GroupFull));
         }
         let Some(group) = self.mixed(id) else { return };
         let outcome = group.ask(id, env, |group| ask_to_join(group, join, env));
-        let answer = outcome.answer.map_or_else(|error| refused(error.into()), Answer::Join);
+        let answer = outcome.answer.map_or_else(|error| refused(error.into()), ClassicAnswer::Join);
         // The last member of the new protocol may have returned as a classic one.
         let changed = !outcome.records.is_empty();
         if !(changed && self.downgrade(context, env, id, Some((caller, answer.clone())))) {
@@ -159,7 +163,7 @@ fn ask_to_join(
     group: &mut ConsumerGroup,
     join: &Join,
     env: &Env<'_>,
-) -> Outcome<Result<Joined, super::modern::GroupError>> {
+) -> CallOutcome<Result<Joined, super::modern::GroupError>> {
     let has_no_id = join.member_id.is_empty();
     let member_id = if has_no_id { &join.new_member_id } else { &join.member_id };
     let said = join.protocols.first().and_then(|(_, said)| embedded::subscription(said));
@@ -167,7 +171,7 @@ fn ask_to_join(
         let message = "The member's metadata is not that of a consumer.".to_owned();
         let kind = super::modern::ErrorKind::InconsistentGroupProtocol;
         let error = super::modern::GroupError::new(kind, message);
-        return Outcome { records: Vec::new(), answer: Err(error) };
+        return CallOutcome { records: Vec::new(), answer: Err(error) };
     };
     let protocols = join.protocols.iter().map(|(name, said)| (name.as_str(), &said[..]));
     let owned = embedded::known(&said.owned, env.topics);
@@ -186,7 +190,7 @@ fn ask_to_join(
         rack_id: said.rack_id,
         topics: said.topics,
     };
-    let Outcome { records, answer } = group.classic_join(&request, env);
+    let CallOutcome { records, answer } = group.classic_join(&request, env);
     let answer = answer.map(|joined| Joined {
         member_id: joined.member_id.to_string(),
         generation: joined.generation,
@@ -195,5 +199,5 @@ fn ask_to_join(
         // There is no leader among the members, since the coordinator assigns.
         ..Joined::default()
     });
-    Outcome { records, answer }
+    CallOutcome { records, answer }
 }

@@ -7,12 +7,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use super::classic::{Answer, Caller, Classic, ClassicGroup, Context, Fault};
-use super::modern::{ConsumerGroup, Env, Settings};
-use super::outbox::{Assigned, Outbox, Then};
-use super::record::{CommittedOffset, Record};
+use super::classic::{
+    Caller, Classic, ClassicAnswer, ClassicContext, ClassicGroup, ClassicRefusal,
+};
+use super::modern::{ConsumerGroup, Env, ModernSettings};
+use super::outbox::{Assigned, GroupFollowUp, GroupOutbox};
+use super::record::{CommittedOffset, GroupRecord};
 use super::registry::{LiveGroup, Registry};
-use super::store::{Members, Store};
+use super::store::{GroupStore, StoredMembers};
 use crate::replicated::Batch;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::ids::{FirstKey, PartitionKey};
@@ -22,7 +24,7 @@ use hutong_protocol::model::time::Time;
 #[derive(Debug, Default)]
 pub struct Coordinator {
     pub(super) groups: Registry,
-    pub(super) outbox: Outbox,
+    pub(super) outbox: GroupOutbox,
     /// The latest member ids that classic clients were told to join with (`MemberIdRequired`), each
     /// with its consumer group, oldest first.
     given: VecDeque<(Rc<str>, String)>,
@@ -45,18 +47,18 @@ impl Coordinator {
     /// Continues with the state that the last leader recorded. `settings_of` tells the settings of
     /// each group.
     pub fn recover(
-        store: &Store,
+        store: &GroupStore,
         env: &Env<'_>,
-        settings_of: impl Fn(&str) -> Settings,
+        settings_of: impl Fn(&str) -> ModernSettings,
     ) -> Coordinator {
         let mut coordinator = Coordinator::default();
         for (id, stored) in store.groups().filter(|(_, stored)| stored.member_count() > 0) {
             let group = match &stored.members {
-                Members::None => continue,
-                Members::Classic(state) => {
+                StoredMembers::None => continue,
+                StoredMembers::Classic(state) => {
                     LiveGroup::Classic(ClassicGroup::recovered(state, env.now))
                 }
-                Members::Modern(state) => {
+                StoredMembers::Modern(state) => {
                     let env = Env { settings: &settings_of(id), ..*env };
                     LiveGroup::Modern(ConsumerGroup::take_over(state.clone(), &env))
                 }
@@ -104,7 +106,7 @@ impl Coordinator {
     }
 
     /// Asks the members of a classic group to join again, so that they assign anew.
-    pub(crate) fn reassign(&mut self, context: Context<'_>, id: &str) {
+    pub(crate) fn reassign(&mut self, context: ClassicContext<'_>, id: &str) {
         self.classic().reassign(context, id);
     }
 
@@ -120,36 +122,41 @@ impl Coordinator {
     /// If the group is new and there are too many groups already.
     pub fn commit(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         caller: Caller,
         group: String,
         offsets: Vec<(FirstKey, CommittedOffset)>,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ClassicRefusal> {
         self.check_count(context, &group)?;
-        self.propose(Record::OffsetsCommitted { group, offsets }, caller);
+        self.propose(GroupRecord::OffsetsCommitted { group, offsets }, caller);
         Ok(())
     }
 
     /// Commits an offset that a group already has, with a new time.
     pub(crate) fn repeat_commit(&mut self, group: &str, offset: (FirstKey, CommittedOffset)) {
-        let record = Record::OffsetsCommitted { group: group.to_owned(), offsets: vec![offset] };
-        self.outbox.propose(record, Then::Nothing);
+        let record =
+            GroupRecord::OffsetsCommitted { group: group.to_owned(), offsets: vec![offset] };
+        self.outbox.propose(record, GroupFollowUp::Nothing);
     }
 
     /// Refuses a new group if there are too many already.
-    pub(super) fn check_count(&self, context: Context<'_>, group: &str) -> Result<(), Fault> {
+    pub(super) fn check_count(
+        &self,
+        context: ClassicContext<'_>,
+        group: &str,
+    ) -> Result<(), ClassicRefusal> {
         if self.groups.get(group).is_none()
             && context.store.group(group).is_none()
             && context.store.len() >= CONSUMER_GROUPS_MAX
         {
-            return Err(Fault::TooManyGroups);
+            return Err(ClassicRefusal::TooManyGroups);
         }
         Ok(())
     }
 
     /// Deletes offsets. The caller is answered once that is recorded.
     pub fn delete_offsets(&mut self, caller: Caller, group: String, keys: Vec<FirstKey>) {
-        self.propose(Record::OffsetsDeleted { group, partitions: keys }, caller);
+        self.propose(GroupRecord::OffsetsDeleted { group, partitions: keys }, caller);
     }
 
     /// Deletes a group without members. The caller is answered once that is recorded.
@@ -158,28 +165,30 @@ impl Coordinator {
     /// If the group has members or staged offsets, or doesn't exist.
     pub(crate) fn delete_group(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         caller: Caller,
         group: String,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ClassicRefusal> {
         if context.store.group(&group).is_some_and(|stored| !stored.staged.is_empty()) {
-            return Err(Fault::NotEmpty);
+            return Err(ClassicRefusal::NotEmpty);
         }
         match self.groups.get(&group) {
             // Ids that were given to clients but never used don't count.
             Some(LiveGroup::Classic(live)) if live.members().is_empty() => {}
-            Some(live) if !live.is_empty() => return Err(Fault::NotEmpty),
-            None if context.store.group(&group).is_none() => return Err(Fault::NoSuchGroup),
+            Some(live) if !live.is_empty() => return Err(ClassicRefusal::NotEmpty),
+            None if context.store.group(&group).is_none() => {
+                return Err(ClassicRefusal::NoSuchGroup);
+            }
             _ => {}
         }
-        let number = self.propose(Record::GroupDeleted { group: group.clone() }, caller);
+        let number = self.propose(GroupRecord::GroupDeleted { group: group.clone() }, caller);
         self.groups.delete(&group, number);
         Ok(())
     }
 
     /// Records that offsets of a group have expired. If nothing else is left of the group, the
     /// record deletes the group, too. Returns false if the expiry has to wait for a later check.
-    pub(crate) fn expire_offsets(&mut self, record: Record) -> bool {
+    pub(crate) fn expire_offsets(&mut self, record: GroupRecord) -> bool {
         // Whether this record deletes a group without members is only known when it is applied. The
         // leader's working state of such a group can't match both results. So wait for a later
         // check, when the group's last record is applied and its working state is gone. If a member
@@ -187,7 +196,7 @@ impl Coordinator {
         // both cases, since the records of a first member describe the whole group.
         let is_settled = self.groups.get(record.group()).is_none_or(|live| !live.is_empty());
         if is_settled {
-            self.last_expiry = self.outbox.propose(record, Then::Nothing);
+            self.last_expiry = self.outbox.propose(record, GroupFollowUp::Nothing);
         }
         is_settled
     }
@@ -200,25 +209,25 @@ impl Coordinator {
     /// Records that a group has begun to read topics, if there are any.
     pub(crate) fn begin_topics(&mut self, group: &str, topics: Vec<(FirstKey, i32)>) {
         if !topics.is_empty() {
-            let record = Record::TopicsBegun { group: group.to_owned(), topics };
-            self.outbox.propose(record, Then::Nothing);
+            let record = GroupRecord::TopicsBegun { group: group.to_owned(), topics };
+            self.outbox.propose(record, GroupFollowUp::Nothing);
         }
     }
 
     /// Records that a group no longer reads topics or new partitions, if there are any.
     pub(crate) fn end_topics(&mut self, group: &str, topics: Vec<(FirstKey, Option<i32>)>) {
         if !topics.is_empty() {
-            let record = Record::TopicsEnded { group: group.to_owned(), topics };
-            self.outbox.propose(record, Then::Nothing);
+            let record = GroupRecord::TopicsEnded { group: group.to_owned(), topics };
+            self.outbox.propose(record, GroupFollowUp::Nothing);
         }
     }
 
-    fn propose(&mut self, record: Record, caller: Caller) -> u64 {
-        self.outbox.propose(record, Then::Answer(caller, Answer::Done))
+    fn propose(&mut self, record: GroupRecord, caller: Caller) -> u64 {
+        self.outbox.propose(record, GroupFollowUp::Answer(caller, ClassicAnswer::Done))
     }
 
     /// The answers that were produced since the last call.
-    pub(crate) fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
+    pub(crate) fn take_answers(&mut self) -> Vec<(Caller, ClassicAnswer)> {
         self.outbox.take_answers()
     }
 
@@ -229,7 +238,7 @@ impl Coordinator {
 
     /// Notes that `batch` and all earlier batches are applied, and releases the answers and
     /// assignments that waited for them.
-    pub fn applied(&mut self, context: Context<'_>, batch: u64) {
+    pub fn applied(&mut self, context: ClassicContext<'_>, batch: u64) {
         self.groups.applied(batch);
         while let Some(Assigned(group)) = self.outbox.next_step(batch) {
             self.classic().assigned(context, &group);
@@ -248,6 +257,6 @@ impl Coordinator {
 
     /// Answers the caller once all decisions so far are applied.
     pub(crate) fn answer_when_drained(&mut self, caller: Caller) {
-        self.outbox.answer_after_last(caller, Answer::Done);
+        self.outbox.answer_after_last(caller, ClassicAnswer::Done);
     }
 }

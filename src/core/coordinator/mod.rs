@@ -1,8 +1,9 @@
 //! Consumer groups: their members, who reads which partition, and the committed offsets.
 //!
 //! Consumer groups are a replicated state machine ([`crate::replicated`]). Every replica has the
-//! [`Store`]. The leader also has a [`Coordinator`], with the waiting requests and the deadlines.
-//! In this module, "group" alone means a consumer group. "The new protocol" is that of KIP-848.
+//! [`GroupStore`]. The leader also has a [`Coordinator`], with the waiting requests and the
+//! deadlines. In this module, "group" alone means a consumer group. "The new protocol" is that of
+//! KIP-848.
 //!
 //! - `record`: the records about consumer groups in a journal
 //! - `store`: the result of all records that were applied
@@ -21,7 +22,7 @@
 //! - `room`: limits how much memory all consumer groups may take
 //!
 //! These modules take events and the time. They know a request only by its number, and hand out
-//! [`Record`]s to be appended. An answer that depends on a record is given once the record is
+//! [`GroupRecord`]s to be appended. An answer that depends on a record is given once the record is
 //! applied.
 //!
 //! Nothing here does I/O, reads a clock, draws a random number or iterates over a hash map.
@@ -44,6 +45,6 @@ mod tests;
 
 pub use hutong_protocol::model::codec::DecodeError;
 pub use live::Coordinator;
-pub use record::{ClassicMember, ClassicState, CommittedOffset, Record};
+pub use record::{ClassicMember, ClassicState, CommittedOffset, GroupRecord};
 pub use registry::LiveGroup;
-pub use store::{Members, Store, StoredGroup};
+pub use store::{GroupStore, StoredGroup, StoredMembers};

@@ -32,7 +32,7 @@ use rustc_hash::FxHashMap;
 
 use super::classic::ClassicGroup;
 use super::modern::ConsumerGroup;
-use super::store::Store;
+use super::store::GroupStore;
 use hutong_protocol::limits::{CONSUMER_GROUPS_MAX, GIVEN_MEMBER_IDS_MAX};
 use hutong_protocol::model::time::Time;
 
@@ -66,7 +66,7 @@ impl LiveGroup {
 /// The live groups of one Raft group.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
-    groups: FxHashMap<Rc<str>, Entry>,
+    groups: FxHashMap<Rc<str>, RegisteredGroup>,
     /// The ids of all groups, to go through them in order.
     ids: BTreeSet<Rc<str>>,
     timers: BTreeSet<(Time, Rc<str>)>,
@@ -83,7 +83,7 @@ pub(crate) struct Registry {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct RegisteredGroup {
     group: LiveGroup,
     /// The batch with the last record about its members, or 0.
     last_batch: u64,
@@ -131,7 +131,7 @@ impl Registry {
     }
 
     /// Whether there are so many groups that no new one may be made.
-    pub fn is_full(&self, store: &Store) -> bool {
+    pub fn is_full(&self, store: &GroupStore) -> bool {
         // Groups that only exist because a client asked for a member id don't count.
         let joined = self.groups.len().saturating_sub(GIVEN_MEMBER_IDS_MAX);
         store.len().max(joined) >= CONSUMER_GROUPS_MAX
@@ -149,7 +149,7 @@ impl Registry {
         match self.groups.get_mut(&id) {
             Some(entry) => entry.group = group,
             None => {
-                let entry = Entry { group, last_batch: 0, timer: None, counted_bytes: 0 };
+                let entry = RegisteredGroup { group, last_batch: 0, timer: None, counted_bytes: 0 };
                 self.groups.insert(Rc::clone(&id), entry);
                 self.ids.insert(Rc::clone(&id));
             }

@@ -1,8 +1,9 @@
 //! The committed state of all consumer groups of one Raft group: the result of all records applied
 //! so far.
 //!
-//! Every replica of the Raft group has it, in memory and in its checkpoint. Only [`Store::apply`]
-//! and `Store::end_transaction` change it. So equal journals produce equal stores, byte for byte.
+//! Every replica of the Raft group has it, in memory and in its checkpoint. Only
+//! [`GroupStore::apply`] and `GroupStore::end_transaction` change it. So equal journals produce
+//! equal stores, byte for byte.
 //!
 //! This is the encoded form, with the notation of `record`:
 //!
@@ -20,7 +21,7 @@ use std::ops::Bound;
 
 use super::modern::ModernState;
 use super::modern::record::{decode_batch, encode_batch};
-use super::record::{ClassicState, CommittedOffset, Record, put_offset};
+use super::record::{ClassicState, CommittedOffset, GroupRecord, put_offset};
 use crate::replicated;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_count, put_list};
 use hutong_protocol::model::ids::FirstKey;
@@ -49,9 +50,9 @@ const OFFSET_BYTES: usize = 128;
 
 /// The consumer groups of one Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Store {
+pub struct GroupStore {
     groups: BTreeMap<String, StoredGroup>,
-    index: staged::Index,
+    index: staged::StagedIndex,
 }
 
 /// One consumer group: its offsets and, if it has or had any, its members.
@@ -64,12 +65,12 @@ pub struct StoredGroup {
     /// The topics that the group reads. A group that has nothing but these is deleted.
     pub topics: ReadTopics,
     /// The consumer group's members, in the form of the protocol that it uses.
-    pub members: Members,
+    pub members: StoredMembers,
 }
 
 /// The members of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Members {
+pub enum StoredMembers {
     /// The group never had members.
     #[default]
     None,
@@ -81,7 +82,7 @@ pub enum Members {
 
 impl StoredGroup {
     fn is_empty(&self) -> bool {
-        self.offsets.is_empty() && self.staged.is_empty() && self.members == Members::None
+        self.offsets.is_empty() && self.staged.is_empty() && self.members == StoredMembers::None
     }
 
     /// Whether the group has no members, and neither committed nor staged offsets.
@@ -104,16 +105,16 @@ impl StoredGroup {
     /// How many members the consumer group has.
     pub fn member_count(&self) -> usize {
         match &self.members {
-            Members::None => 0,
-            Members::Classic(state) => state.members.len(),
-            Members::Modern(state) => state.members().len(),
+            StoredMembers::None => 0,
+            StoredMembers::Classic(state) => state.members.len(),
+            StoredMembers::Modern(state) => state.members().len(),
         }
     }
 
     /// The members' state, if the group uses the classic protocol.
     pub fn classic(&self) -> Option<&ClassicState> {
         match &self.members {
-            Members::Classic(state) => Some(state),
+            StoredMembers::Classic(state) => Some(state),
             _ => None,
         }
     }
@@ -121,25 +122,25 @@ impl StoredGroup {
     /// The members' state, if the group uses the new protocol.
     pub fn modern(&self) -> Option<&ModernState> {
         match &self.members {
-            Members::Modern(state) => Some(state),
+            StoredMembers::Modern(state) => Some(state),
             _ => None,
         }
     }
 }
 
-impl Store {
+impl GroupStore {
     /// Applies the change that a record describes.
-    pub fn apply(&mut self, record: Record) {
+    pub fn apply(&mut self, record: GroupRecord) {
         match record {
-            Record::OffsetsCommitted { group, offsets } => {
+            GroupRecord::OffsetsCommitted { group, offsets } => {
                 self.unstage(&group, offsets.iter().map(|(key, _)| *key));
                 let stored = &mut self.groups.entry(group).or_default().offsets;
                 offsets.into_iter().for_each(|(key, offset)| commit(stored, key, offset));
             }
-            Record::OffsetsStaged { group, producer_id, offsets, .. } => {
+            GroupRecord::OffsetsStaged { group, producer_id, offsets, .. } => {
                 self.stage(&group, producer_id, offsets);
             }
-            Record::OffsetsDeleted { group, partitions } => {
+            GroupRecord::OffsetsDeleted { group, partitions } => {
                 self.unstage(&group, partitions.iter().copied());
                 let Some(stored) = self.groups.get_mut(&group) else { return };
                 for partition in partitions {
@@ -149,7 +150,7 @@ impl Store {
                     self.groups.remove(&group);
                 }
             }
-            Record::OffsetsExpired { group, offsets } => {
+            GroupRecord::OffsetsExpired { group, offsets } => {
                 let Some(stored) = self.groups.get_mut(&group) else { return };
                 for (partition, committed_at) in offsets {
                     let known = stored.offsets.get(&partition);
@@ -163,29 +164,29 @@ impl Store {
                     self.groups.remove(&group);
                 }
             }
-            Record::TopicsBegun { group, topics } => {
+            GroupRecord::TopicsBegun { group, topics } => {
                 if let Some(stored) = self.groups.get_mut(&group) {
                     stored.begin_topics(topics);
                 }
             }
-            Record::TopicsEnded { group, topics } => {
+            GroupRecord::TopicsEnded { group, topics } => {
                 if let Some(stored) = self.groups.get_mut(&group) {
                     stored.end_topics(topics);
                 }
             }
-            Record::Classic { group, state } => {
-                self.groups.entry(group).or_default().members = Members::Classic(state);
+            GroupRecord::Classic { group, state } => {
+                self.groups.entry(group).or_default().members = StoredMembers::Classic(state);
             }
-            Record::Modern { group, records } => {
+            GroupRecord::Modern { group, records } => {
                 let members = &mut self.groups.entry(group).or_default().members;
-                if !matches!(members, Members::Modern(_)) {
-                    *members = Members::Modern(ModernState::default());
+                if !matches!(members, StoredMembers::Modern(_)) {
+                    *members = StoredMembers::Modern(ModernState::default());
                 }
-                if let Members::Modern(state) = members {
+                if let StoredMembers::Modern(state) = members {
                     records.iter().for_each(|record| state.apply(record));
                 }
             }
-            Record::GroupDeleted { group } => {
+            GroupRecord::GroupDeleted { group } => {
                 let Some(StoredGroup { staged, .. }) = self.groups.remove(&group) else { return };
                 // Offsets that an open transaction has staged survive the group's deletion. They
                 // are treated as sent after it, so that their transaction stays whole.
@@ -251,13 +252,13 @@ impl Store {
     ///
     /// # Errors
     /// The bytes are cut short, out of order, or of an unknown version.
-    pub fn decode(bytes: &[u8]) -> Result<Store, DecodeError> {
+    pub fn decode(bytes: &[u8]) -> Result<GroupStore, DecodeError> {
         let mut reader = Reader::new(bytes);
         let format = match reader.u8()? {
             format @ PLAIN..=WITH_TOPICS => format,
             version => return Err(DecodeError::UnknownVersion(version)),
         };
-        let mut store = Store::default();
+        let mut store = GroupStore::default();
         for _ in 0..reader.u32()? {
             let id = reader.text(usize::MAX)?.to_owned();
             let mut group = decode_group(&mut reader)?;
@@ -282,7 +283,7 @@ impl Store {
     }
 }
 
-impl replicated::Store for Store {
+impl replicated::Store for GroupStore {
     fn is_empty(&self) -> bool {
         self.is_empty()
     }
@@ -292,7 +293,7 @@ impl replicated::Store for Store {
     }
 
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
-        Store::decode(bytes).map(|store| *self = store)
+        GroupStore::decode(bytes).map(|store| *self = store)
     }
 }
 
@@ -309,12 +310,12 @@ fn encode_group(id: &str, group: &StoredGroup, format: u8, out: &mut Vec<u8>) {
     put_bytes(out, id.as_bytes());
     put_list(out, &group.offsets, put_offset);
     match &group.members {
-        Members::None => out.push(0),
-        Members::Classic(state) => {
+        StoredMembers::None => out.push(0),
+        StoredMembers::Classic(state) => {
             out.push(1);
             state.encode(out);
         }
-        Members::Modern(state) => {
+        StoredMembers::Modern(state) => {
             out.push(2);
             encode_modern(state, out);
         }
@@ -337,9 +338,9 @@ fn decode_group(reader: &mut Reader<'_>) -> Result<StoredGroup, DecodeError> {
         group.offsets.insert(partition, CommittedOffset::decode(reader)?);
     }
     group.members = match reader.u8()? {
-        0 => Members::None,
-        1 => Members::Classic(ClassicState::decode(reader)?),
-        2 => Members::Modern(decode_modern(reader)?),
+        0 => StoredMembers::None,
+        1 => StoredMembers::Classic(ClassicState::decode(reader)?),
+        2 => StoredMembers::Modern(decode_modern(reader)?),
         tag => return Err(DecodeError::UnknownTag { what: "kind of group", tag }),
     };
     Ok(group)

@@ -5,15 +5,15 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::classic::{self, Answer, Caller, Context, State};
+use super::classic::{self, Caller, ClassicAnswer, ClassicContext, ClassicGroupState};
 use super::consumer::not_found;
 use super::live::Coordinator;
 use super::modern::record::{decode_batch, encode_batch};
 use super::modern::{
-    ConsumerGroup, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, ModernRecord, Outcome,
-    Partitions, SwitchedGroup, SwitchedMember, embedded, fits, too_large,
+    CallOutcome, ConsumerGroup, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer,
+    ModernRecord, PartitionSet, SwitchedGroup, SwitchedMember, embedded, fits, too_large,
 };
-use super::outbox::Then;
+use super::outbox::GroupFollowUp;
 use super::record::{ClassicState, as_millis, millis};
 use super::registry::LiveGroup;
 use hutong_protocol::limits::CONSUMER_GROUP_BYTES_MAX;
@@ -25,11 +25,11 @@ impl Coordinator {
     /// If the group can't be switched or the member can't join. Then nothing has changed.
     pub(super) fn upgrade(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         env: &Env<'_>,
         id: &str,
         request: &Heartbeat<'_>,
-    ) -> Result<Outcome<HeartbeatAnswer>, GroupError> {
+    ) -> Result<CallOutcome<HeartbeatAnswer>, GroupError> {
         let refused = || not_found(id, "is not a consumer group");
         let live = self.groups.classic(id).ok_or_else(refused)?;
         if !env.settings.upgrades || live.protocol_type != embedded::CONSUMER {
@@ -38,14 +38,14 @@ impl Coordinator {
         // During a rebalance, the members still have the partitions of their last recorded
         // assignment.
         let stored = context.store.group(id).and_then(|stored| stored.classic());
-        let stored = stored.filter(|_| live.state != State::Stable);
+        let stored = stored.filter(|_| live.state != ClassicGroupState::Stable);
         let classic = to_switch(live, stored, env).map_err(|why| not_found(id, why))?;
-        let Outcome { mut records, answer: mut group } =
+        let CallOutcome { mut records, answer: mut group } =
             ConsumerGroup::from_classic(&classic, env)?;
         let joined = group.heartbeat(request, env);
         let answer = joined.answer?;
         records.extend(joined.records);
-        let outcome = Outcome { records, answer };
+        let outcome = CallOutcome { records, answer };
         if !fits(id, &outcome) {
             return Err(too_large());
         }
@@ -63,10 +63,10 @@ impl Coordinator {
     /// waits until that is recorded.
     pub(super) fn downgrade(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         env: &Env<'_>,
         id: &str,
-        answer: Option<(Caller, Answer)>,
+        answer: Option<(Caller, ClassicAnswer)>,
     ) -> bool {
         if !env.settings.downgrades {
             return false;
@@ -80,7 +80,9 @@ impl Coordinator {
         if too_large || group.members().len() > context.settings.members_max {
             return false;
         }
-        let then = answer.map_or(Then::Nothing, |(caller, answer)| Then::Answer(caller, answer));
+        let then = answer.map_or(GroupFollowUp::Nothing, |(caller, answer)| {
+            GroupFollowUp::Answer(caller, answer)
+        });
         self.classic().adopt(context, id, group, then);
         true
     }
@@ -147,11 +149,11 @@ fn to_switch(
 /// member keeps its partitions.
 fn from_switch(
     switched: &SwitchedGroup,
-    context: Context<'_>,
+    context: ClassicContext<'_>,
     env: &Env<'_>,
 ) -> classic::ClassicGroup {
     let mut group = classic::ClassicGroup::empty(None);
-    group.state = State::Stable;
+    group.state = ClassicGroupState::Stable;
     group.generation = switched.generation;
     group.protocol_type = embedded::CONSUMER.to_owned();
     group.protocol = switched.protocol.clone();
@@ -161,7 +163,7 @@ fn from_switch(
         let protocols: Vec<(String, Bytes)> =
             protocols.map(|(name, said)| (name.clone(), Bytes::copy_from_slice(said))).collect();
         let session_timeout = millis(member.session_timeout_ms);
-        let own = classic::Member {
+        let own = classic::LiveMember {
             instance_id: member.instance_id.as_deref().map(str::to_owned),
             client_id: member.client_id.to_string(),
             client_host: member.client_host.to_string(),
@@ -170,14 +172,14 @@ fn from_switch(
             assignment: assignment(&protocols, &member.assigned, env),
             protocols,
             deadline: Some(context.now.time + session_timeout),
-            ..classic::Member::default()
+            ..classic::LiveMember::default()
         };
         group.insert(member.member_id.to_string(), own);
     }
     group
 }
 
-fn assignment(protocols: &[(String, Bytes)], assigned: &Partitions, env: &Env<'_>) -> Bytes {
+fn assignment(protocols: &[(String, Bytes)], assigned: &PartitionSet, env: &Env<'_>) -> Bytes {
     let said = protocols.first().and_then(|(_, said)| embedded::subscription(said));
     embedded::to_assignment(said.map_or(0, |said| said.version), assigned, env.topics)
 }

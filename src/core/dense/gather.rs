@@ -84,7 +84,7 @@ impl Memory for Buffer {
 pub(crate) struct Gather<M = Vec<u8>> {
     blocks: Vec<Gathered<M>>,
     /// The runs of all blocks. From the first read on, they are sorted in the order of the file.
-    pieces: Vec<Piece>,
+    pieces: Vec<GatheredRun>,
     /// How many of the runs in `pieces` are covered by the disk reads that were requested so far.
     asked: usize,
 }
@@ -119,7 +119,7 @@ pub(crate) struct SweptBlock<M = Vec<u8>> {
 /// A run that is copied from byte `at` of the file to byte `to` of the sweep's block number
 /// `block`.
 #[derive(Clone, Copy, Debug)]
-struct Piece {
+struct GatheredRun {
     at: u32,
     bytes: u32,
     block: u32,
@@ -128,7 +128,7 @@ struct Piece {
 
 /// An aligned read that a sweep needs.
 #[derive(Clone, Debug)]
-pub struct Read {
+pub struct AlignedRead {
     pub at: u64,
     pub bytes: usize,
     pieces: Range<usize>,
@@ -149,7 +149,7 @@ impl<M: Memory> Gather<M> {
             let [at, bytes, mark] =
                 [0, 1, 2].map(|nth| u32::from_le_bytes(line.as_chunks().0[nth]));
             let bytes = bytes.min(block.bytes - to);
-            self.pieces.push(Piece { at, bytes, block: self.blocks.len() as u32, to });
+            self.pieces.push(GatheredRun { at, bytes, block: self.blocks.len() as u32, to });
             runs.push(RunCheck { bytes, mark });
             to += bytes;
         }
@@ -158,11 +158,11 @@ impl<M: Memory> Gather<M> {
     }
 
     /// The next read that the sweep needs, if any. Several reads may be under way at once.
-    pub fn next_read(&mut self) -> Option<Read> {
+    pub fn next_read(&mut self) -> Option<AlignedRead> {
         if self.asked == 0 {
             self.pieces.sort_unstable_by_key(|piece| piece.at);
         }
-        let extent = |Piece { at, bytes, .. }: &Piece| {
+        let extent = |GatheredRun { at, bytes, .. }: &GatheredRun| {
             let (at, end) = (*at as usize, *at as usize + (*bytes as usize).max(1));
             ((at - at % ENTRY_ALIGN_BYTES) as u64, align_up(end) as u64)
         };
@@ -176,12 +176,12 @@ impl<M: Memory> Gather<M> {
             end = end.max(until);
             self.asked += 1;
         }
-        Some(Read { at, bytes: (end - at) as usize, pieces: first..self.asked })
+        Some(AlignedRead { at, bytes: (end - at) as usize, pieces: first..self.asked })
     }
 
     /// Copies the result of a read into the blocks. The caller skips this for a failed read, whose
     /// blocks then come out as damaged.
-    pub fn fill(&mut self, read: &Read, bytes: &[u8]) {
+    pub fn fill(&mut self, read: &AlignedRead, bytes: &[u8]) {
         for piece in &self.pieces[read.pieces.clone()] {
             let run = &bytes[(u64::from(piece.at) - read.at) as usize..][..piece.bytes as usize];
             let block = &mut self.blocks[piece.block as usize];
@@ -257,13 +257,13 @@ pub(super) fn intact_runs(block: &Block, extent: &[u8], batches: &[u8]) -> Vec<R
 
 /// The result of reading a block for an offline tool: the bytes to pass to [`Block::batches`], or a
 /// clause that says what is wrong with the block.
-pub type Found = Result<Vec<u8>, String>;
+pub type BlockBytes = Result<Vec<u8>, String>;
 
 /// Reads blocks of one file for an offline tool, and passes them to `visit` in their order.
 pub fn read_blocks(
     mut blocks: &[(PartitionKey, Block)],
     read: ReadAt<'_>,
-    mut visit: impl FnMut(PartitionKey, Block, Found),
+    mut visit: impl FnMut(PartitionKey, Block, BlockBytes),
 ) {
     let wrong = || "its checksum is wrong".to_owned();
     while !blocks.is_empty() {

@@ -22,7 +22,7 @@ use hutong_protocol::model::position::Offset;
 pub struct Manifest {
     /// The partitions, sorted by key. Planning a job looks up each partition several times, which a
     /// tree would make too slow.
-    rows: IndexMap<PartitionKey, Row, FxBuildHasher>,
+    rows: IndexMap<PartitionKey, DenseRow, FxBuildHasher>,
     files: BTreeMap<DenseId, File>,
     /// Files whose directory can't be read, with the reason.
     pub unreadable: BTreeMap<DenseId, String>,
@@ -31,7 +31,7 @@ pub struct Manifest {
 
 /// The blocks of one partition, by offset. They don't overlap.
 #[derive(Clone, Debug, Default)]
-struct Row {
+struct DenseRow {
     blocks: Vec<Block>,
     bytes: u64,
     cleaned: Option<Cleaned>,
@@ -200,7 +200,7 @@ impl Manifest {
     /// Notes which older files hold these offsets of a compacted partition, before the file `by`
     /// replaces their blocks. Those files may still have values that compaction has removed.
     fn note_outdated(&mut self, key: PartitionKey, offsets: Range<Offset>, by: DenseId) {
-        let Some(Row { blocks, outdated, .. }) = self.rows.get_mut(&key) else { return };
+        let Some(DenseRow { blocks, outdated, .. }) = self.rows.get_mut(&key) else { return };
         let near = &blocks[blocks.partition_point(|block| block.next <= offsets.start)..];
         let near = near.iter().take_while(|block| block.first < offsets.end);
         for block in near.filter(|block| block.file < by && block.bytes > 0) {
@@ -232,7 +232,7 @@ impl Manifest {
     /// stored offset may be too high: compaction may have stopped before some blocks, another job
     /// may have written blocks meanwhile, or a lost file may have uncovered older ones.
     fn correct_cleaned(&mut self, key: PartitionKey) {
-        let Some(Row { blocks, cleaned: Some(cleaned), .. }) = self.rows.get_mut(&key) else {
+        let Some(DenseRow { blocks, cleaned: Some(cleaned), .. }) = self.rows.get_mut(&key) else {
             return;
         };
         for stretch in blocks.chunk_by(|block, next| block.file == next.file) {
@@ -290,7 +290,7 @@ impl Manifest {
                 row.replace(Offset(i64::MIN)..start, std::iter::empty(), &mut self.files);
             }
             if row.blocks.is_empty() {
-                *row = Row::default();
+                *row = DenseRow::default();
             }
         }
     }
@@ -373,7 +373,7 @@ impl Manifest {
 
     /// Whether compaction would find neither an uncompacted block nor a tombstone in a partition.
     pub(crate) fn is_clean(&self, key: PartitionKey) -> bool {
-        let Some(Row { blocks, cleaned, .. }) = self.rows.get(&key) else { return true };
+        let Some(DenseRow { blocks, cleaned, .. }) = self.rows.get(&key) else { return true };
         let end = blocks.last().map_or(Offset(0), |block| block.next);
         cleaned
             .as_ref()
@@ -448,7 +448,7 @@ impl Manifest {
     }
 }
 
-impl Row {
+impl DenseRow {
     /// Marks the files that still hold compacted values of this partition, which has been deleted.
     fn note_deletion(&self, key: PartitionKey, files: &mut BTreeMap<DenseId, File>) {
         for id in self.blocks.iter().map(|block| &block.file).chain(self.outdated.keys()) {

@@ -47,7 +47,7 @@ pub mod writer;
 pub use block::Block;
 pub use cleaned::Cleaned;
 pub use format::{Class, Directory};
-pub use jobs::{Job, JobSlot, Report};
+pub use jobs::{DenseJob, JobSlot, Report};
 pub use manifest::Manifest;
 pub use storage::Storage;
 

@@ -32,9 +32,9 @@ struct Batch<'a> {
 
 /// Decides whether another node's batch replaces a batch of the damaged block that looks intact.
 /// `next` is the offset after the previous batch.
-type Rule = fn(own: &BatchHeader, salvaged: &BatchHeader, next: i64) -> bool;
+type ReplacementRule = fn(own: &BatchHeader, salvaged: &BatchHeader, next: i64) -> bool;
 
-const RULES: [Rule; 4] = [
+const RULES: [ReplacementRule; 4] = [
     |_, _, _| false,
     // The damaged block's batch has a wrong base offset.
     |own, salvaged, next| own.base_offset != next && salvaged.base_offset == next,
@@ -192,7 +192,7 @@ impl DamagedBlock {
 
     /// Returns the damaged block's bytes, with batches from another node (`salvaged_batches`) in
     /// the place of its damaged ones. `None` if they don't fit.
-    fn splice(&self, salvaged_batches: &[Batch<'_>], replaces: Rule) -> Option<Vec<u8>> {
+    fn splice(&self, salvaged_batches: &[Batch<'_>], replaces: ReplacementRule) -> Option<Vec<u8>> {
         // The first batches of the block may not be live any more, and so lie before `block.first`.
         let first = intact_batch(&self.batches).map_or(i64::MAX, |own| own.header.base_offset);
         let (mut spliced, mut next) = (Vec::new(), self.block.first.0.min(first));

@@ -7,10 +7,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::jobs::Task;
-use super::jobs::copy::{BatchRange, Store};
+use super::jobs::copy::{BatchRange, StoreRanges};
 use super::jobs::key_map::KeyMap;
 use super::jobs::outcomes::Outcomes;
-use super::jobs::rewrite::{OutputFiles, Rewrite, Round, Source};
+use super::jobs::rewrite::{OutputFiles, Rewrite, RewrittenBlocks, Round};
 use super::reader::BlockReader;
 use super::*;
 use crate::dense::jobs::NewFile;
@@ -18,7 +18,7 @@ use crate::partition::transactions::Aborted;
 use hutong_protocol::kafka::compact;
 use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::crc::crc32c;
-use hutong_protocol::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
+use hutong_protocol::kafka::record_batch::{self, BatchProducer, NewRecord, build_timed_batch};
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Offset;
@@ -32,7 +32,7 @@ const MARKER: u8 = u8::MAX;
 type Io = Result<(), IoFailure>;
 
 #[derive(Default)]
-struct Node {
+struct ModelNode {
     files: BTreeMap<DenseId, Vec<u8>>,
     manifest: Manifest,
     aborted: Vec<Aborted>,
@@ -42,7 +42,7 @@ struct Node {
     reports_max: Option<usize>,
 }
 
-impl Storage for Node {
+impl Storage for ModelNode {
     fn read_journal(&mut self, _: RaftGroupId, _: SegmentId, _: u64, _: &mut [u8]) -> Io {
         Err(IoFailure::Failed("there is no journal".into()))
     }
@@ -86,9 +86,9 @@ impl Storage for Node {
     }
 }
 
-impl Node {
+impl ModelNode {
     fn run(&mut self, task: Task) {
-        let mut job = Job::new(GROUP, task, false, 0);
+        let mut job = DenseJob::new(GROUP, task, false, 0);
         for _ in 0..self.reports_max.take().unwrap_or(usize::MAX) {
             let report = std::iter::repeat_with(|| job.step(self, Wallclock(9))).flatten().next();
             let report = report.unwrap();
@@ -116,7 +116,7 @@ impl Node {
         let batch_range =
             BatchRange { key: KEY, offsets, max_timestamp: 1, purged, dropped, batches };
         let output = NewFile { file: self.manifest.next_file(), class: Class::Lasting };
-        self.run(Task::Store(Store::new(output, vec![batch_range], Vec::new())));
+        self.run(Task::Store(StoreRanges::new(output, vec![batch_range], Vec::new())));
     }
 
     /// Runs one round of compaction with room for seven keys. Returns the offset that it has
@@ -134,8 +134,15 @@ impl Node {
         });
         let blocks = self.manifest.blocks_from(KEY, Offset(0)).to_vec();
         let (key, period_ms, outcomes) = (KEY, i64::MAX, Outcomes::new(self.aborted.clone()));
-        let source =
-            Source { key, blocks, period_ms, joined_bytes_max: 300, cleaned, round, outcomes };
+        let source = RewrittenBlocks {
+            key,
+            blocks,
+            period_ms,
+            joined_bytes_max: 300,
+            cleaned,
+            round,
+            outcomes,
+        };
         let output = NewFile { file: self.manifest.next_file(), class: Class::Compacted };
         let output_files = OutputFiles {
             bytes: 200,
@@ -172,7 +179,7 @@ fn batch(offset: usize, records: &[(u8, bool)]) -> Vec<u8> {
         value: has_value.then_some(b"value"),
         timestamp_delta_ms: 0,
     });
-    let mut batch = build_timed_batch(&records.collect::<Vec<_>>(), 1, Producer::NONE);
+    let mut batch = build_timed_batch(&records.collect::<Vec<_>>(), 1, BatchProducer::NONE);
     record_batch::set_base_offset_and_epoch(&mut batch, offset as i64, 1);
     batch
 }
@@ -206,7 +213,7 @@ fn manifest_of(files: &[Directory]) -> Manifest {
 
 #[test]
 fn a_flipped_bit_is_noticed_in_a_block_and_does_no_harm_at_the_end() {
-    let (mut node, file) = (Node::default(), DenseId(1));
+    let (mut node, file) = (ModelNode::default(), DenseId(1));
     node.store(0..1, batch(0, &[(1, true)]));
     let whole = node.directory(file).unwrap();
     let block_end = whole.blocks[0].1.bytes as usize + block::SEAL_BYTES;
@@ -229,7 +236,7 @@ fn the_saved_batches_of_a_compacted_block_fit_those_of_a_node_that_has_compacted
     let written = [(1, true), (2, true), (3, true)];
     let bases = [0, 3, 6, 9];
     for damaged in 0..bases.len() {
-        let (mut node, own) = (Node::default(), bases.map(|base| batch(base, &written[..2])));
+        let (mut node, own) = (ModelNode::default(), bases.map(|base| batch(base, &written[..2])));
         node.store(0..12, own.concat());
         let block = node.manifest.blocks_from(KEY, Offset(0))[0];
         node.files.get_mut(&block.file).unwrap()[own[0].len() * (damaged + 1) - 2] ^= 4;
@@ -268,7 +275,7 @@ proptest! {
     fn the_newest_file_is_live_for_each_offset(
         ranges in vec((0..30usize, 1..12usize), 1..12),
     ) {
-        let (mut node, mut model) = (Node::default(), BTreeMap::new());
+        let (mut node, mut model) = (ModelNode::default(), BTreeMap::new());
         for (file, (first, count)) in (1..).zip(ranges) {
             let offsets = first..first + count;
             model.extend(offsets.clone().map(|offset| (offset, file)));
@@ -310,7 +317,7 @@ proptest! {
         steps in vec((0..3i64, 0..12u8, prop::option::weighted(0.3, any::<bool>())), 1..40),
     ) {
         let steps = [steps, (0..3).map(|producer| (producer, 0, Some(true))).collect()].concat();
-        let (mut node, mut open, mut latest) = (Node::default(), vec![vec![]; 3], BTreeMap::new());
+        let (mut node, mut open, mut latest) = (ModelNode::default(), vec![vec![]; 3], BTreeMap::new());
         let mut batches = Vec::new();
         for (at, &(producer_id, key, commit)) in steps.iter().enumerate() {
             batches.extend(transactional(at, producer_id, key, commit));
@@ -348,7 +355,7 @@ proptest! {
         more_output_files in 0..6u32,
         crashes in vec(prop::option::of(1..4usize), 0..6),
     ) {
-        let (mut node, mut end) = (Node { more_output_files, ..Node::default() }, 0);
+        let (mut node, mut end) = (ModelNode { more_output_files, ..ModelNode::default() }, 0);
         for records in &batches {
             node.store(end..end + records.len(), batch(end, records));
             end += records.len();

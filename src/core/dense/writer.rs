@@ -13,7 +13,7 @@ use hutong_protocol::model::position::Offset;
 
 /// A file that is being written.
 #[derive(Debug)]
-pub struct Writer {
+pub struct DenseWriter {
     group: RaftGroupId,
     /// The directory so far. Its `file_bytes` counts the bytes that have left `buffer`.
     directory: Directory,
@@ -24,22 +24,22 @@ pub struct Writer {
     is_in_memory: bool,
 }
 
-impl Writer {
+impl DenseWriter {
     /// Writes to a file that was just created.
-    pub fn new(group: RaftGroupId, file: DenseId, class: Class) -> Writer {
+    pub fn new(group: RaftGroupId, file: DenseId, class: Class) -> DenseWriter {
         let directory = Directory::new(file, class, Vec::new());
-        Writer { group, directory, open: None, buffer: Vec::new(), is_in_memory: false }
+        DenseWriter { group, directory, open: None, buffer: Vec::new(), is_in_memory: false }
     }
 
     /// Sets the cluster tag that is written into the file's footer.
-    pub fn tagged(mut self, cluster_tag: ClusterTag) -> Writer {
+    pub fn tagged(mut self, cluster_tag: ClusterTag) -> DenseWriter {
         self.directory.cluster_tag = cluster_tag;
         self
     }
 
     /// Makes the writer keep the whole file in memory, with room for about this many bytes.
-    pub fn in_memory(self, bytes: usize) -> Writer {
-        Writer { buffer: Vec::with_capacity(bytes), is_in_memory: true, ..self }
+    pub fn in_memory(self, bytes: usize) -> DenseWriter {
+        DenseWriter { buffer: Vec::with_capacity(bytes), is_in_memory: true, ..self }
     }
 
     pub fn file(&self) -> DenseId {

@@ -24,7 +24,7 @@ const LENT_ENTRIES_MAX: usize = 1 << 16;
 /// The entries of a journal that should stay in the cache. A field that is `None` covers no
 /// entries, not even future ones.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct EntriesToKeep {
     /// A reader, such as a consumer or a follower, is known to need the entries from this position
     /// on.
     pub needed_from: Option<Position>,
@@ -32,13 +32,13 @@ pub(crate) struct Wanted {
     pub spare_from: Option<Position>,
 }
 
-impl Default for Wanted {
-    fn default() -> Wanted {
-        Wanted { needed_from: None, spare_from: Some(Position(0)) }
+impl Default for EntriesToKeep {
+    fn default() -> EntriesToKeep {
+        EntriesToKeep { needed_from: None, spare_from: Some(Position(0)) }
     }
 }
 
-impl Wanted {
+impl EntriesToKeep {
     #[inline]
     pub fn is_any(self) -> bool {
         self.needed_from.is_some() || self.spare_from.is_some()
@@ -171,18 +171,19 @@ impl Journal {
 
     /// The entries that should stay in the cache.
     #[inline]
-    pub(crate) fn wanted(&self) -> Wanted {
+    pub(crate) fn wanted(&self) -> EntriesToKeep {
         self.older.wanted
     }
 
     /// Sets which entries should stay in the cache.
-    pub(crate) fn want(&mut self, wanted: Wanted) {
+    pub(crate) fn want(&mut self, wanted: EntriesToKeep) {
         self.older.wanted = wanted;
     }
 
     /// How much the oldest of the older entries is wanted, and when it came into the cache.
     pub(crate) fn oldest(&self) -> Option<(Claim, Time)> {
-        let (entry, Wanted { needed_from, spare_from }) = (self.older.first()?, self.wanted());
+        let (entry, EntriesToKeep { needed_from, spare_from }) =
+            (self.older.first()?, self.wanted());
         let reaches = |from: Option<Position>| from.is_some_and(|from| from < entry.end());
         let claim = match (reaches(needed_from), reaches(spare_from)) {
             (true, _) => Claim::Needed,

@@ -15,11 +15,11 @@ use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD, SMALL_JOUR
 use hutong_protocol::model::ids::SegmentId;
 
 /// The bytes that each segment should have, beginning with the one in use.
-type Wanted = [u64; 1 + SEGMENTS_AHEAD as usize];
+type SegmentSizes = [u64; 1 + SEGMENTS_AHEAD as usize];
 
 /// The facts that decide how much space a journal wants.
 #[derive(Clone, Debug)]
-pub(crate) struct Demand {
+pub(crate) struct SpaceDemand {
     segment_bytes: u64,
     pub sizes: JournalSizes,
     /// A running count of the bytes appended to the journal. Only its differences have a meaning.
@@ -33,11 +33,11 @@ pub(crate) struct Demand {
     pub closing: Option<SegmentId>,
 }
 
-impl Demand {
+impl SpaceDemand {
     /// The demand of a journal on a large disk. `small_bytes` is set if the journal counts as
     /// small, and says how much it has written so far.
-    pub fn new(segment_bytes: u64, small_bytes: Option<u64>) -> Demand {
-        Demand {
+    pub fn new(segment_bytes: u64, small_bytes: Option<u64>) -> SpaceDemand {
+        SpaceDemand {
             segment_bytes,
             sizes: JournalSizes::ample(segment_bytes),
             written: small_bytes.unwrap_or(0),
@@ -91,7 +91,7 @@ impl Demand {
     }
 
     /// The space that the segments should have, if `used` bytes of the `current` one are used.
-    pub fn wanted(&self, current: SegmentId, used: u64) -> Wanted {
+    pub fn wanted(&self, current: SegmentId, used: u64) -> SegmentSizes {
         let Some(ahead) = self.ahead() else { return [self.segment_bytes; _] };
         // Each segment has `SMALL_JOURNAL_AHEAD_BYTES` after the entries that are expected in it,
         // since that is the reserve for a full disk.
@@ -101,7 +101,7 @@ impl Demand {
             .min(self.segment_bytes.saturating_sub(SMALL_JOURNAL_AHEAD_BYTES));
         let expected = used + ahead - SMALL_JOURNAL_AHEAD_BYTES;
         let here = expected.min(limit.max(used));
-        let mut wanted = Wanted::default();
+        let mut wanted = SegmentSizes::default();
         wanted[0] = here + SMALL_JOURNAL_AHEAD_BYTES;
         if expected > limit || self.closing == Some(current) {
             wanted[1] = expected - here + SMALL_JOURNAL_AHEAD_BYTES;

@@ -32,7 +32,7 @@ use bytes::Bytes;
 use crate::journal::buffer::Buffer;
 use crate::journal::cache::Lending;
 use crate::journal::cluster_tag::ClusterTag;
-use crate::journal::demand::Demand;
+use crate::journal::demand::SpaceDemand;
 use crate::journal::entry_starts::EntryStarts;
 use crate::journal::flush::Flush;
 use crate::journal::format::{EntryHead, EntryHeader, Run, SegmentHeader, entry_bytes};
@@ -71,7 +71,7 @@ pub struct Journal {
     /// The tag that the group's new files get.
     pub cluster_tag: ClusterTag,
     segments: Segments,
-    demand: Demand,
+    demand: SpaceDemand,
     recent: RecentEntries,
     older: OlderEntries,
     /// The time at which the most recently evicted entry had entered the cache.

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 
 use crate::journal::buffer::{Buffer, align_up};
-use crate::journal::cache::Wanted;
+use crate::journal::cache::EntriesToKeep;
 use crate::journal::format::Entry;
 use crate::journal::recent::RecentEntry;
 use hutong_protocol::model::position::Position;
@@ -71,7 +71,7 @@ pub(super) struct OlderEntries {
     unpacked: usize,
     /// The total size of those `unpacked` entries that have much padding.
     bytes_to_pack: usize,
-    pub wanted: Wanted,
+    pub wanted: EntriesToKeep,
     /// The size of all entries that the journal has appended while older ones were wanted.
     pub wanted_bytes: u64,
 }

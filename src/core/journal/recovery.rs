@@ -76,13 +76,13 @@ pub struct Recovered {
     /// For each segment that was read, the end of its last valid entry.
     pub ends: Vec<Position>,
     /// The torn tail that recovery has dropped, if any.
-    pub cut: Option<Cut>,
+    pub cut: Option<TornTail>,
 }
 
 /// The torn tail of a journal: the entries after its last intact one, which a crash has left
 /// unfinished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct TornTail {
     pub position: Position,
     /// How many entries in the torn tail have a readable header.
     pub entries: u64,
@@ -158,7 +158,7 @@ pub fn recover(
     let segments = check_segments(files, from, source)?;
     let end = files.segments.last().map_or(0, |last| (last.0 + 1) * files.segment_bytes);
     let window = Window::new(files.group, files.segment_bytes, Position(end));
-    let mut walk = Walk { window, source, segments, at: from, chain };
+    let mut walk = RecoveryWalk { window, source, segments, at: from, chain };
     let mut ends = vec![from];
     while let Some(entry) = walk.next_entry()? {
         // `ends` has one position for each segment, so an entry in the same segment replaces the
@@ -225,7 +225,7 @@ fn check_header(
     Ok(())
 }
 
-struct Walk<'a> {
+struct RecoveryWalk<'a> {
     window: Window,
     source: &'a mut dyn SegmentSource,
     segments: Segments,
@@ -233,7 +233,7 @@ struct Walk<'a> {
     chain: Option<Chain>,
 }
 
-impl Walk<'_> {
+impl RecoveryWalk<'_> {
     /// The next entry that continues the chain. It is at the current place, or at the start of the
     /// next segment.
     fn next_entry(&mut self) -> Result<Option<Entry<'_>>, RecoverError> {
@@ -249,7 +249,7 @@ impl Walk<'_> {
 
     /// Searches the bytes after the last valid entry. Returns the torn tail if there is one, or an
     /// error if a later entry proves that the journal is damaged in the middle.
-    fn judge_tail(&mut self, files: &JournalFiles<'_>) -> Result<Option<Cut>, RecoverError> {
+    fn judge_tail(&mut self, files: &JournalFiles<'_>) -> Result<Option<TornTail>, RecoverError> {
         let last = self.chain.unwrap_or_default();
         let mut cut = None;
         let mut position = self.segments.entry_start(self.at);
@@ -274,7 +274,7 @@ impl Walk<'_> {
                     later_term: head.header.term,
                 });
             }
-            let cut = cut.get_or_insert(Cut {
+            let cut = cut.get_or_insert(TornTail {
                 position: self.at,
                 entries: 0,
                 bytes: 0,
@@ -319,7 +319,7 @@ const QUIET_BYTES_MAX: u64 = 3 * ENTRY_BYTES_MAX as u64;
 /// gone far without finding one.
 const SEGMENT_SEARCH_BYTES: u64 = 8 << 20;
 
-impl Walk<'_> {
+impl RecoveryWalk<'_> {
     /// The first place at or after `position` where something looks like an entry.
     ///
     /// After `QUIET_BYTES_MAX` without one, only the beginnings of segments are searched. If the

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::journal::demand::Demand;
+use crate::journal::demand::SpaceDemand;
 use crate::journal::format::SEGMENT_HEADER_BYTES;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, SEGMENT_PART_BYTES_MAX, SMALL_JOURNAL_STEP_BYTES,
@@ -155,7 +155,7 @@ impl Segments {
     pub(crate) fn begin_next(
         &mut self,
         append: Position,
-        demand: &Demand,
+        demand: &SpaceDemand,
     ) -> Option<(SegmentId, Range<u64>)> {
         let (current, at) = self.locate(append);
         let wanted = demand.wanted(current, at);
@@ -202,7 +202,11 @@ impl Segments {
 
     /// Begins to release space after `append` that `demand` doesn't want, last segment first.
     /// Returns the change to make on disk. No entry is placed in that space from now on.
-    pub(crate) fn begin_shrink(&mut self, append: Position, demand: &Demand) -> Option<Resize> {
+    pub(crate) fn begin_shrink(
+        &mut self,
+        append: Position,
+        demand: &SpaceDemand,
+    ) -> Option<Resize> {
         if self.resizing.is_some() || demand.takes_whole_segments() {
             return None;
         }
@@ -309,14 +313,14 @@ mod tests {
     const BYTES: u64 = 1 << 20;
     const LARGE: u64 = 128 << 20;
 
-    fn small(segment_bytes: u64) -> Demand {
-        Demand::new(segment_bytes, Some(0))
+    fn small(segment_bytes: u64) -> SpaceDemand {
+        SpaceDemand::new(segment_bytes, Some(0))
     }
 
     #[test]
     fn a_segment_of_which_there_is_a_part_takes_what_fits_into_that() {
         let mut segments = Segments::new(BYTES, SegmentId(0), SegmentId(1));
-        let (full, busy) = (Position(BYTES), Demand::new(BYTES, None));
+        let (full, busy) = (Position(BYTES), SpaceDemand::new(BYTES, None));
         assert_eq!((segments.place(full, 4096), segments.left_behind(full)), (None, 0));
         let first = Position(BYTES + SEGMENT_HEADER_BYTES);
         assert_eq!(segments.begin_part(full), Some((SegmentId(1), 0..BYTES / 16)));
@@ -342,7 +346,7 @@ mod tests {
 
     /// Grows or shrinks the segments as `demand` wants for a journal that ends at `mib` MiB.
     /// Returns the allocated MiB of each segment.
-    fn space_at(segments: &mut Segments, demand: &Demand, mib: u64) -> Vec<u64> {
+    fn space_at(segments: &mut Segments, demand: &SpaceDemand, mib: u64) -> Vec<u64> {
         let append = Position(mib << 20);
         while let Some(resize) = segments.begin_shrink(append, demand) {
             segments.created(resize.segment);
@@ -357,7 +361,7 @@ mod tests {
     fn a_small_journal_grows_with_its_entries_until_it_has_whole_segments_ahead() {
         let mut segments = Segments::new(LARGE, SegmentId(0), SegmentId(0));
         let space = [0, 1, 20, 58, 59, 128].map(|mib| {
-            let demand = Demand::new(LARGE, Some(mib << 20));
+            let demand = SpaceDemand::new(LARGE, Some(mib << 20));
             space_at(&mut segments, &demand, mib).iter().sum::<u64>()
         });
         assert_eq!(space, [10, 15, 50, 125, 384, 512]);
@@ -366,7 +370,7 @@ mod tests {
     #[test]
     fn on_a_small_disk_a_journal_gives_up_whole_segments_and_prepares_to_close_early() {
         let mut segments = Segments::new(LARGE, SegmentId(0), SegmentId(3));
-        let mut demand = Demand::new(LARGE, None);
+        let mut demand = SpaceDemand::new(LARGE, None);
         demand.sizes = JournalSizes::of_share(160 << 20, LARGE);
         assert_eq!(space_at(&mut segments, &demand, 10), [30]);
         assert_eq!(space_at(&mut segments, &demand, 40), [50, 20]);

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::journal::demand::Demand;
+use crate::journal::demand::SpaceDemand;
 use crate::journal::segments::{Resize, Segments};
 use crate::journal::sizes::JournalSizes;
 use crate::journal::{Blocked, Journal, JournalOutput};
@@ -10,14 +10,14 @@ use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENTS_AHEAD, SMALL_JOURNAL_A
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::position::Position;
 
-/// The initial `Demand` of a journal that is opened with these segments, and ends at `append`.
-pub(super) fn first_demand(segments: &Segments, append: Position) -> Demand {
+/// The initial `SpaceDemand` of a journal that is opened with these segments, and ends at `append`.
+pub(super) fn first_demand(segments: &Segments, append: Position) -> SpaceDemand {
     let is_partial = segments.has_part_from(append);
     let small_bytes = match segments.locate(append).0 {
         SegmentId(0) if is_partial || segments.disk_bytes() == 0 => Some(append.0),
         _ => is_partial.then_some(0),
     };
-    Demand::new(segments.segment_bytes(), small_bytes)
+    SpaceDemand::new(segments.segment_bytes(), small_bytes)
 }
 
 impl Journal {

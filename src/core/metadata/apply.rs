@@ -10,7 +10,7 @@ use super::broker_config::BrokerConfig;
 use super::catalog::{Catalog, Topic};
 use super::command::{Command, Down, OWN_PRODUCER_IDS, PRODUCER_IDS_PER_BLOCK_MAX};
 use super::layout::Layout;
-use super::move_target::Target;
+use super::move_target::MoveTarget;
 use super::placement::{PartitionPlacement, place};
 use super::schemas::{check_registry_shape, check_schemas_level};
 use super::setting::ConfigChange;
@@ -394,7 +394,7 @@ impl Catalog {
     fn checked_assignment<'a>(
         &self,
         creation: &'a Command,
-        targets: &[Target],
+        targets: &[MoveTarget],
     ) -> Result<(Creation<'a>, Vec<RaftGroupId>, Option<Layout>), CatalogError> {
         let refusal = |why: String| Err(CatalogError::InvalidMove(why));
         let (new, count, topic) = match creation {

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::balance_config::{BALANCE, BALANCE_SETTINGS, BalanceConfig};
 use super::broker_facts::BrokerFacts;
 use super::legacy;
-use super::origins::{Origin, Origins};
+use super::origins::{Origins, SettingOrigin};
 use super::placement::{ADDS_GROUPS, JOURNALS_PER_NODE};
 use super::setting::{
-    ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
-    Setting, Tables, Value, boolean, change_settings, find, int, text,
+    ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Setting,
+    Tables, Value, ValueRule, boolean, change_settings, find, int, text,
 };
 use super::topic_config::ForAllTopics;
 use super::topic_settings::{
@@ -61,8 +61,8 @@ const LOG_DIRS: &str = "log.dirs";
 const ASSIGNORS: &[&str] = &["uniform,range", "range,uniform", "uniform", "range"];
 const MIGRATIONS: &[&str] = &["bidirectional", "upgrade", "downgrade", "disabled"];
 
-const AT_START: Rule = Rule::ReadOnly { why: "It is set when the broker is started" };
-const PER_TOPIC: Rule = Rule::ReadOnly { why: "Set it for each topic instead" };
+const AT_START: ValueRule = ValueRule::ReadOnly { why: "It is set when the broker is started" };
+const PER_TOPIC: ValueRule = ValueRule::ReadOnly { why: "Set it for each topic instead" };
 
 /// The settings that brokers have at this feature level.
 fn at(level: FeatureLevel) -> Tables<'static> {
@@ -137,7 +137,7 @@ pub(super) const BROKER_SETTINGS: &[Setting] = &[
         name: NUM_PARTITIONS,
         kind: ConfigKind::Int,
         default: DefaultValue::Number(1),
-        rule: Rule::Number { min: 1, max: TOPIC_PARTITIONS_MAX as i64 },
+        rule: ValueRule::Number { min: 1, max: TOPIC_PARTITIONS_MAX as i64 },
         documentation: "How many partitions a topic gets when its creator doesn't say.",
     },
     boolean(AUTO_CREATE, true)
@@ -175,10 +175,10 @@ pub(super) const BROKER_SETTINGS: &[Setting] = &[
         name: CONSUMER_ASSIGNORS,
         kind: ConfigKind::List,
         default: DefaultValue::Text(ASSIGNORS[0]),
-        rule: Rule::OneOf(ASSIGNORS),
+        rule: ValueRule::OneOf(ASSIGNORS),
         documentation: "The assignors of the consumer protocol, the default first.",
     },
-    text(CONSUMER_MIGRATION, MIGRATIONS[0], Rule::OneOf(MIGRATIONS)).about(
+    text(CONSUMER_MIGRATION, MIGRATIONS[0], ValueRule::OneOf(MIGRATIONS)).about(
         "Whether a group with members may go from the classic protocol to the consumer protocol \
          (upgrade), back (downgrade), or both.",
     ),
@@ -325,7 +325,7 @@ impl BrokerConfig {
         kept.retain(|name, _| !replace_all || self.is_from_options(name));
         let mut config = self.with_changes(&kept, changes, level)?;
         if level >= FeatureLevel::SAFE_DEFAULTS {
-            config.origins.note(changes, Origin::Command);
+            config.origins.note(changes, SettingOrigin::Command);
         }
         Ok(config)
     }
@@ -386,7 +386,7 @@ impl BrokerConfig {
 
     /// Whether a setting has its value from the nodes' options.
     pub(crate) fn is_from_options(&self, name: &str) -> bool {
-        self.origins.of(name) == Origin::Options
+        self.origins.of(name) == SettingOrigin::Options
     }
 
     /// Reports a topic setting's default as `ConfigSource::Static` if it comes from the nodes'

@@ -15,7 +15,7 @@ use super::codec::{put_settings, read_settings};
 use super::epochs::{Terms, put_terms, read_terms};
 use super::layout::Layout;
 use super::mirrored::FingerprintChange;
-use super::move_target::Target;
+use super::move_target::MoveTarget;
 use super::moves::MoveChange;
 use super::origins::FirstSettings;
 use super::setting::{LONG_VALUE_BYTES_MAX, SETTING_NAME_BYTES_MAX, SETTINGS_MAX};
@@ -175,7 +175,7 @@ pub enum Command {
         /// `CreateTopic` or `CreatePartitions`.
         creation: Box<Command>,
         /// The target of each new partition. There are at most `MOVES_MAX`.
-        targets: Vec<Target>,
+        targets: Vec<MoveTarget>,
     },
 }
 
@@ -387,7 +387,7 @@ impl Command {
             },
             19 => Command::Move(MoveChange::decode(reader)?),
             20 => Command::Assigned {
-                targets: read_list(reader, MOVES_MAX, Target::decode)?,
+                targets: read_list(reader, MOVES_MAX, MoveTarget::decode)?,
                 creation: match (reader.u8()?, reader.u8()?) {
                     (FORMAT_VERSION, tag @ (8 | 9)) => Command::decode_fields(tag, reader)?.into(),
                     (_, tag) => return Err(DecodeError::UnknownTag { what: "creation", tag }),

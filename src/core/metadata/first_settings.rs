@@ -2,12 +2,12 @@
 //! makes the command that passes them to the cluster, and the warnings about options that don't
 //! take effect. `node_options` has the rules for which value wins.
 
-use super::asked::Asked;
+use super::asked::RequestedChanges;
 use super::broker_config::{BrokerConfig, TABLES};
 use super::catalog::Catalog;
 use super::command::Command;
 use super::keeping::Keeping;
-use super::origins::Origin;
+use super::origins::SettingOrigin;
 use super::other_names;
 use super::setting::{ConfigChange, ConfigError, Setting, find};
 use super::trash::settings::is_of_trash;
@@ -42,7 +42,7 @@ pub fn cure(name: &str) -> Option<String> {
 /// Refuses the settings that a new cluster would refuse.
 pub fn check(settings: &FirstSettings) -> Result<(), ConfigError> {
     let set = |(name, value): (&String, &String)| (name.clone(), ConfigChange::Set(value.clone()));
-    let asked = Asked::of_brokers(settings.iter().map(set).collect())?;
+    let asked = RequestedChanges::of_brokers(settings.iter().map(set).collect())?;
     BrokerConfig::default().changed(&asked.changes, false, FeatureLevel::NEWEST).map(drop)
 }
 
@@ -111,7 +111,7 @@ impl Catalog {
             })
         });
         let outlasting = each(&config.raw).filter(|(setting, _)| {
-            config.origins.of(setting.name) == Origin::Options
+            config.origins.of(setting.name) == SettingOrigin::Options
                 && Keeping::of(setting.name).is_some()
                 && config.origins.given(setting).is_empty()
         });
@@ -137,8 +137,8 @@ impl Catalog {
                 ", since that needs level 6: run 'hutong cluster upgrade'".to_owned()
             }
             _ if self.level < FeatureLevel::SAFE_DEFAULTS => format!(": {SET}"),
-            Origin::Command => format!(", since a command has set it: {SET}, and {UNSET}"),
-            Origin::Unknown if config.raw.contains_key(setting.name) => {
+            SettingOrigin::Command => format!(", since a command has set it: {SET}, and {UNSET}"),
+            SettingOrigin::Unknown if config.raw.contains_key(setting.name) => {
                 format!(", since a command may have set it: {SET}, and {UNSET}")
             }
             _ if others.is_empty() => {

@@ -111,7 +111,7 @@ mod words;
 #[cfg(test)]
 mod tests;
 
-pub use asked::Asked;
+pub use asked::RequestedChanges;
 pub use assignments::Assignment;
 pub use balance_config::{BalanceConfig, BalanceMode};
 pub use broker_config::{BrokerConfig, ConsumerGroupConfig};
@@ -125,19 +125,19 @@ pub use group_config::GroupConfigs;
 pub use layout::Layout;
 pub(crate) use letter_topics::Destination;
 pub use mirrored::FingerprintChange;
-pub use move_target::Target;
+pub use move_target::MoveTarget;
 pub use moves::{Handover, Move, MoveChange};
 pub use placement::PartitionPlacement;
 pub use setting::{ConfigChange, ConfigError, ConfigKind, ConfigSource, DescribedConfig};
 pub use share_config::{Reset, ShareConfig};
 pub use share_groups::{
-    AlteredStart, ShareChange, ShareGroup, ShareGroups, StartOffset, Subscription,
+    AlteredStart, ShareChange, ShareGroup, ShareGroups, ShareSubscription, StartOffset,
 };
 pub use spreading::Proposed;
 pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
 pub use topic_settings::default_of_all;
 pub use transaction_config::TransactionConfig;
-pub(crate) use trash::{Cause, EXPIRIES_PER_COMMAND_MAX, Purged};
+pub(crate) use trash::{EXPIRIES_PER_COMMAND_MAX, PurgeCause, Purged};
 pub use trash::{Expiry, Restoration, Trash, TrashChange, Trashed};
 
 pub use hutong_protocol::model::codec::DecodeError;

@@ -17,7 +17,7 @@ use hutong_protocol::model::release::FeatureLevel;
 
 /// Where a partition is asked to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum MoveTarget {
     Group(RaftGroupId),
     /// A group on exactly these nodes. The first of them should lead it, if possible on `shard`.
     /// Below `FeatureLevel::ASSIGNMENTS`, this is used in place of `Brokers`.
@@ -44,10 +44,10 @@ impl Catalog {
         &self,
         topic: &Topic,
         placement: &PartitionPlacement,
-        target: &Target,
+        target: &MoveTarget,
     ) -> Result<Resolved, CatalogError> {
         let own = vec![placement.group, self.destination(placement)];
-        Choice { own, ..Choice::new(self, &topic.id) }.of(target)
+        GroupChoice { own, ..GroupChoice::new(self, &topic.id) }.of(target)
     }
 
     /// The groups of new partitions with these targets, and the layout that creates those which are
@@ -55,9 +55,9 @@ impl Catalog {
     pub(super) fn resolve_new(
         &self,
         topic: &TopicId,
-        targets: &[Target],
+        targets: &[MoveTarget],
     ) -> Result<(Vec<RaftGroupId>, Option<Layout>), CatalogError> {
-        let (mut choice, mut groups) = (Choice::new(self, topic), Vec::new());
+        let (mut choice, mut groups) = (GroupChoice::new(self, topic), Vec::new());
         for target in targets {
             let (group, next) = choice.of(target)?;
             if let Some(next) = next {
@@ -73,7 +73,7 @@ impl Catalog {
 }
 
 /// The choice of a group for one partition.
-struct Choice<'a> {
+struct GroupChoice<'a> {
     catalog: &'a Catalog,
     /// The catalog's layout, with the groups that earlier choices of the same command have added.
     layout: Cow<'a, Layout>,
@@ -84,25 +84,25 @@ struct Choice<'a> {
     counts: Vec<u32>,
 }
 
-impl<'a> Choice<'a> {
-    fn new(catalog: &'a Catalog, topic: &TopicId) -> Choice<'a> {
+impl<'a> GroupChoice<'a> {
+    fn new(catalog: &'a Catalog, topic: &TopicId) -> GroupChoice<'a> {
         let mut counts = vec![0; catalog.groups() as usize];
         for count in catalog.group_counts(topic).into_iter().flat_map(|counts| counts.iter()) {
             counts[count.group.0 as usize] = count.after_moves;
         }
-        Choice { catalog, layout: Cow::Borrowed(&catalog.layout), own: Vec::new(), counts }
+        GroupChoice { catalog, layout: Cow::Borrowed(&catalog.layout), own: Vec::new(), counts }
     }
 
-    fn of(&self, target: &Target) -> Result<Resolved, CatalogError> {
+    fn of(&self, target: &MoveTarget) -> Result<Resolved, CatalogError> {
         match target {
-            Target::Group(group) => self.named(*group).map_err(CatalogError::InvalidMove),
-            Target::Nodes { nodes, shard } => {
+            MoveTarget::Group(group) => self.named(*group).map_err(CatalogError::InvalidMove),
+            MoveTarget::Nodes { nodes, shard } => {
                 self.on_nodes(nodes, *shard).map_err(CatalogError::InvalidMove)
             }
-            Target::Brokers(assignment) => {
+            MoveTarget::Brokers(assignment) => {
                 self.on_brokers(assignment).map_err(CatalogError::InvalidMove)
             }
-            Target::Copies { copies, down } => self.with_copies(*copies, down),
+            MoveTarget::Copies { copies, down } => self.with_copies(*copies, down),
         }
     }
 
@@ -191,10 +191,10 @@ impl<'a> Choice<'a> {
     }
 }
 
-impl Target {
+impl MoveTarget {
     /// The list of brokers that the catalog keeps for this target.
     pub(crate) fn assignment(&self) -> Option<&Assignment> {
-        if let Target::Brokers(assignment) = self { Some(assignment) } else { None }
+        if let MoveTarget::Brokers(assignment) = self { Some(assignment) } else { None }
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -202,50 +202,50 @@ impl Target {
             put_list(out, nodes, |out, node| out.extend(node.0.to_le_bytes()));
         };
         match self {
-            Target::Group(group) => {
+            MoveTarget::Group(group) => {
                 out.push(1);
                 out.extend(group.0.to_le_bytes());
             }
-            Target::Nodes { nodes, shard } => {
+            MoveTarget::Nodes { nodes, shard } => {
                 out.push(2);
                 out.extend(shard.0.to_le_bytes());
                 put_nodes(out, nodes);
             }
-            Target::Copies { copies, down } => {
+            MoveTarget::Copies { copies, down } => {
                 out.push(3);
                 out.extend(copies.to_le_bytes());
                 put_nodes(out, down);
             }
-            Target::Brokers(assignment) => {
+            MoveTarget::Brokers(assignment) => {
                 out.push(4);
                 assignment.encode(out);
             }
         }
     }
 
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Target, DecodeError> {
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<MoveTarget, DecodeError> {
         let nodes = |reader: &mut Reader<'_>| {
             read_list(reader, NODES_MAX, |reader| reader.u32().map(NodeId))
         };
         Ok(match reader.u8()? {
-            1 => Target::Group(RaftGroupId(reader.u32()?)),
-            2 => Target::Nodes { shard: ShardId(reader.u16()?), nodes: nodes(reader)? },
-            3 => Target::Copies { copies: reader.i16()?, down: nodes(reader)? },
-            4 => Target::Brokers(Assignment::decode(reader)?),
+            1 => MoveTarget::Group(RaftGroupId(reader.u32()?)),
+            2 => MoveTarget::Nodes { shard: ShardId(reader.u16()?), nodes: nodes(reader)? },
+            3 => MoveTarget::Copies { copies: reader.i16()?, down: nodes(reader)? },
+            4 => MoveTarget::Brokers(Assignment::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "target of a move", tag }),
         })
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for MoveTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let listed =
             |nodes: &[NodeId]| Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", ");
         match self {
-            Target::Group(group) => write!(f, "group {group}"),
-            Target::Nodes { nodes, .. } => write!(f, "nodes {}", listed(nodes)),
-            Target::Brokers(assignment) => write!(f, "nodes {}", listed(&assignment.nodes())),
-            Target::Copies { copies, .. } => write!(f, "a group of {copies} replicas"),
+            MoveTarget::Group(group) => write!(f, "group {group}"),
+            MoveTarget::Nodes { nodes, .. } => write!(f, "nodes {}", listed(nodes)),
+            MoveTarget::Brokers(assignment) => write!(f, "nodes {}", listed(&assignment.nodes())),
+            MoveTarget::Copies { copies, .. } => write!(f, "a group of {copies} replicas"),
         }
     }
 }

@@ -10,7 +10,7 @@ use super::catalog::{Catalog, Topic};
 use super::epochs::Terms;
 use super::error::CatalogError;
 use super::layout::Layout;
-use super::move_target::Target;
+use super::move_target::MoveTarget;
 use super::placement::PartitionPlacement;
 use hutong_protocol::limits::{MOVES_MAX, PARTITIONS_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
@@ -53,7 +53,7 @@ pub enum MoveChange {
     /// Begins a move, in place of the partition's unfinished one. If the partition is in the target
     /// group already, it only ends the unfinished move. `pins` says whether the partition is pinned
     /// once it is in the target group.
-    Begin { id: TopicId, partition: i32, target: Target, pins: bool },
+    Begin { id: TopicId, partition: i32, target: MoveTarget, pins: bool },
     /// Makes the copy the partition.
     Finish { copy: PartitionKey, attempt: u32, handover: Handover },
     /// Abandons an attempt, so that the source may lift its fence. The copy stays.
@@ -227,7 +227,7 @@ impl Catalog {
         &mut self,
         id: &TopicId,
         partition: i32,
-        asked: &Target,
+        asked: &MoveTarget,
         pins: bool,
     ) -> Result<ChangedKeys, CatalogError> {
         let (topic, placement) = self.movable(id, partition)?;
@@ -465,7 +465,7 @@ impl MoveChange {
             1 => MoveChange::Begin {
                 id: reader.topic_id()?,
                 partition: reader.i32()?,
-                target: Target::decode(reader)?,
+                target: MoveTarget::decode(reader)?,
                 pins: reader.boolean()?,
             },
             2 => MoveChange::Finish {

@@ -19,7 +19,7 @@ use super::catalog::Catalog;
 use super::codec::read_settings;
 use super::error::CatalogError;
 use super::keeping::Keeping;
-use super::origins::{COMMAND, FirstSettings, OPTIONS, Origin, Origins};
+use super::origins::{COMMAND, FirstSettings, OPTIONS, Origins, SettingOrigin};
 use super::placement::JOURNALS_PER_NODE;
 use super::setting::{ConfigChange, Setting, find};
 use hutong_protocol::limits::NODES_MAX;
@@ -42,8 +42,8 @@ impl Catalog {
         let mut catalog = rest(reader.rest)?;
         let known = named.into_iter().map(|(name, origin)| match origin.as_str() {
             _ if !catalog.broker_config.raw.contains_key(&name) => None,
-            COMMAND => Some((name, Origin::Command)),
-            OPTIONS => Some((name, Origin::Options)),
+            COMMAND => Some((name, SettingOrigin::Command)),
+            OPTIONS => Some((name, SettingOrigin::Options)),
             _ => None,
         });
         let are_valid = options.is_sorted_by(|(one, _), (next, _)| one < next)
@@ -105,7 +105,9 @@ impl Catalog {
     pub fn forget_options(&mut self) {
         let origins = &mut self.broker_config.origins;
         origins.options.clear();
-        origins.known.retain(|name, by| *by == Origin::Command || Keeping::of(name).is_none());
+        origins
+            .known
+            .retain(|name, by| *by == SettingOrigin::Command || Keeping::of(name).is_none());
     }
 
     /// Returns `config` with the values that the nodes' options lead to. `removed` names the
@@ -122,7 +124,7 @@ impl Catalog {
         });
         let changes = changes.collect();
         let (mut config, made) = config.with_fitting(changes, self.level);
-        config.origins.note(&made, Origin::Options);
+        config.origins.note(&made, SettingOrigin::Options);
         config
     }
 
@@ -136,8 +138,8 @@ impl Catalog {
         let (present, origins) = (config.raw.get(setting.name), &config.origins);
         let (asked, keeping) = (origins.asked(setting, present), Keeping::of(setting.name));
         match (origins.of(setting.name), present) {
-            (Origin::Command, _) => return None,
-            (Origin::Unknown, Some(present)) => {
+            (SettingOrigin::Command, _) => return None,
+            (SettingOrigin::Unknown, Some(present)) => {
                 let replaces = |asked: &String| match keeping {
                     Some(keeping) => keeping.may_replace(asked, present),
                     None => asked == present,

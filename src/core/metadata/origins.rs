@@ -14,7 +14,7 @@ pub type FirstSettings = BTreeMap<String, String>;
 
 /// The origin of a broker setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(super) enum SettingOrigin {
     Command,
     Options,
     /// The value was set below feature level 6, or by the options of a cluster that was backed up.
@@ -28,20 +28,20 @@ pub(super) const OPTIONS: &str = "options";
 /// The origins of the values in `BrokerConfig::raw`, and the options of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Origins {
-    /// The origin of each setting that has a value. It never contains [`Origin::Unknown`].
-    pub(super) known: BTreeMap<String, Origin>,
+    /// The origin of each setting that has a value. It never contains [`SettingOrigin::Unknown`].
+    pub(super) known: BTreeMap<String, SettingOrigin>,
     /// The options of each node. A node without options has no entry.
     pub(super) options: BTreeMap<NodeId, FirstSettings>,
 }
 
 impl Origins {
     /// The origin of a setting's value. It is unknown if the setting has none.
-    pub(super) fn of(&self, name: &str) -> Origin {
-        self.known.get(name).copied().unwrap_or(Origin::Unknown)
+    pub(super) fn of(&self, name: &str) -> SettingOrigin {
+        self.known.get(name).copied().unwrap_or(SettingOrigin::Unknown)
     }
 
     /// Notes who has made these changes.
-    pub(super) fn note(&mut self, changes: &[(String, ConfigChange)], origin: Origin) {
+    pub(super) fn note(&mut self, changes: &[(String, ConfigChange)], origin: SettingOrigin) {
         for (name, change) in changes {
             match change {
                 ConfigChange::Delete => self.known.remove(name),
@@ -83,7 +83,10 @@ impl Origins {
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let known = self.known.iter().map(|(name, origin)| {
-            (name.clone(), if *origin == Origin::Command { COMMAND } else { OPTIONS }.to_owned())
+            (
+                name.clone(),
+                if *origin == SettingOrigin::Command { COMMAND } else { OPTIONS }.to_owned(),
+            )
         });
         put_settings(out, &known.collect());
         put_list(out, &self.options, |out, (node, options)| {

@@ -30,7 +30,7 @@ struct Rules {
 }
 
 /// The rules that each topic has after a command. `None` if the catalog refuses the command.
-type Outcome<'a> = Option<Box<dyn Fn(&Topic) -> Option<Rules> + 'a>>;
+type RulesAfter<'a> = Option<Box<dyn Fn(&Topic) -> Option<Rules> + 'a>>;
 
 impl Catalog {
     /// The topics that the resets of a command put at risk.
@@ -91,7 +91,7 @@ impl Catalog {
     }
 
     /// The topics' rules after a command, if the command also set the settings in `kept`.
-    fn outcome(&self, command: &Command, kept: &[(String, String)]) -> Outcome<'_> {
+    fn outcome(&self, command: &Command, kept: &[(String, String)]) -> RulesAfter<'_> {
         let kept = kept.iter().cloned().map(|(name, value)| (name, ConfigChange::Set(value)));
         match command {
             Command::AlterTopicConfig { id, changes, .. } => {

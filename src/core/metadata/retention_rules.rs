@@ -16,7 +16,7 @@ pub(crate) struct RetentionRules {
     pub limit: Limit,
     /// The limit for the records in the bucket, after tiering was turned off.
     pub packed: Limit,
-    pub waiting: Waiting,
+    pub waiting: QueueProtection,
     /// Whether records are deleted once all queues have finished them.
     pub drops_finished: bool,
     /// Whether the age limit applies even during `hutong.retention.hold`, and after a restore or a
@@ -33,7 +33,7 @@ pub(crate) struct Limit {
 
 /// Which limits don't delete records that a queue hasn't finished. A later variant keeps more.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Waiting {
+pub(crate) enum QueueProtection {
     #[default]
     None,
     Age,
@@ -87,9 +87,9 @@ impl Catalog {
         before: RetentionRules,
         after: RetentionRules,
     ) -> bool {
-        // `Waiting::All` also keeps the records of a topic that has no queue yet.
+        // `QueueProtection::All` also keeps the records of a topic that has no queue yet.
         let waits_less = after.waiting < before.waiting
-            && (before.waiting == Waiting::All
+            && (before.waiting == QueueProtection::All
                 || self.share_groups.readers(topic.id).next().is_some());
         let has_limit = [after.limit, after.packed] != [Limit::NONE; 2];
         after.limit.is_below(before.limit)
@@ -119,9 +119,9 @@ impl RetentionRules {
             false => Limit::NONE,
         };
         let waiting = match config.keeps_unfinished {
-            true => Waiting::All,
-            false if config.age_waits_for_queues(level) => Waiting::Age,
-            false => Waiting::None,
+            true => QueueProtection::All,
+            false if config.age_waits_for_queues(level) => QueueProtection::Age,
+            false => QueueProtection::None,
         };
         RetentionRules {
             limit: limit(config.retention_ms, config.retention_bytes),
@@ -147,9 +147,9 @@ impl RetentionRules {
         };
         let (limit, packed) = (limit()?, limit()?);
         let waiting = match reader.u8()? {
-            0 => Waiting::None,
-            1 => Waiting::Age,
-            2 => Waiting::All,
+            0 => QueueProtection::None,
+            1 => QueueProtection::Age,
+            2 => QueueProtection::All,
             tag => return Err(DecodeError::UnknownTag { what: "way to wait for queues", tag }),
         };
         let (drops_finished, has_deadline) = (reader.boolean()?, reader.boolean()?);

@@ -13,7 +13,8 @@ pub(crate) const SETTINGS_MAX: usize = 256;
 pub(crate) const SETTING_NAME_BYTES_MAX: usize = 128;
 /// The maximum length of a setting's value.
 pub(crate) const SETTING_VALUE_BYTES_MAX: usize = 1024;
-/// The maximum length of a value with [`Rule::Long`]. It fits into a string of Kafka's protocol.
+/// The maximum length of a value with [`ValueRule::Long`]. It fits into a string of Kafka's
+/// protocol.
 pub(crate) const LONG_VALUE_BYTES_MAX: usize = 32_000;
 
 /// A change of one setting.
@@ -108,7 +109,7 @@ pub struct ConfigError(pub String);
 
 /// The values that a setting allows.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Rule {
+pub(super) enum ValueRule {
     /// `true` or `false`, in any case.
     Boolean,
     /// A whole number from `min` to `max`.
@@ -154,7 +155,7 @@ pub(super) struct Setting {
     pub(super) name: &'static str,
     pub(super) kind: ConfigKind,
     pub(super) default: DefaultValue,
-    pub(super) rule: Rule,
+    pub(super) rule: ValueRule,
     pub(super) documentation: &'static str,
 }
 
@@ -162,26 +163,26 @@ pub(super) struct Setting {
 const WITHOUT_EFFECT: &str = "Accepted for compatibility, without effect";
 
 /// Makes a setting whose default is a text. [`Setting::about`] must add its documentation.
-pub(super) const fn text(name: &'static str, default: &'static str, rule: Rule) -> Setting {
+pub(super) const fn text(name: &'static str, default: &'static str, rule: ValueRule) -> Setting {
     let default = DefaultValue::Text(default);
     Setting { name, kind: ConfigKind::String, default, rule, documentation: "" }
 }
 
 pub(super) const fn boolean(name: &'static str, default: bool) -> Setting {
     let default = if default { "true" } else { "false" };
-    Setting { kind: ConfigKind::Boolean, ..text(name, default, Rule::Boolean) }
+    Setting { kind: ConfigKind::Boolean, ..text(name, default, ValueRule::Boolean) }
 }
 
 /// A number of 32 bits, from `min` up.
 pub(super) const fn int(name: &'static str, default: i64, min: i64) -> Setting {
-    let rule = Rule::Number { min, max: i32::MAX as i64 };
+    let rule = ValueRule::Number { min, max: i32::MAX as i64 };
     Setting { kind: ConfigKind::Int, rule, ..long(name, default, min) }
 }
 
 /// A number of 64 bits, from `min` up.
 pub(super) const fn long(name: &'static str, default: i64, min: i64) -> Setting {
     let default = DefaultValue::Number(default);
-    let rule = Rule::Number { min, max: i64::MAX };
+    let rule = ValueRule::Number { min, max: i64::MAX };
     Setting { name, kind: ConfigKind::Long, default, rule, documentation: "" }
 }
 
@@ -207,7 +208,7 @@ impl Setting {
     /// Parses a value. The error says why it isn't allowed.
     pub(super) fn parse<'a>(&self, text: &'a str) -> Result<Value<'a>, ConfigError> {
         let max = match self.rule {
-            Rule::Long => LONG_VALUE_BYTES_MAX,
+            ValueRule::Long => LONG_VALUE_BYTES_MAX,
             _ => SETTING_VALUE_BYTES_MAX,
         };
         if text.len() > max {
@@ -227,7 +228,7 @@ impl Setting {
     /// An allowed value as it is stored and described. A list of choices loses its spaces and
     /// repetitions, because clients compare it as text.
     pub(super) fn stored(&self, text: &str) -> String {
-        if !matches!(self.rule, Rule::ListOf(_)) {
+        if !matches!(self.rule, ValueRule::ListOf(_)) {
             return text.trim().to_owned();
         }
         let mut seen = BTreeSet::new();
@@ -246,69 +247,71 @@ impl Setting {
             source,
             kind: self.kind,
             documentation: self.documentation,
-            read_only: matches!(self.rule, Rule::ReadOnly { .. }),
+            read_only: matches!(self.rule, ValueRule::ReadOnly { .. }),
             sensitive: false,
             below: below.into_iter().collect(),
         }
     }
 }
 
-impl Rule {
+impl ValueRule {
     fn parse<'a>(&self, text: &'a str) -> Option<Value<'a>> {
         match *self {
-            Rule::Boolean if text.eq_ignore_ascii_case("true") => Some(Value::Boolean(true)),
-            Rule::Boolean if text.eq_ignore_ascii_case("false") => Some(Value::Boolean(false)),
-            Rule::Boolean => None,
-            Rule::Number { min, max } => {
+            ValueRule::Boolean if text.eq_ignore_ascii_case("true") => Some(Value::Boolean(true)),
+            ValueRule::Boolean if text.eq_ignore_ascii_case("false") => Some(Value::Boolean(false)),
+            ValueRule::Boolean => None,
+            ValueRule::Number { min, max } => {
                 let number = text.parse().ok().filter(|number| (min..=max).contains(number));
                 number.map(Value::Number)
             }
-            Rule::NumberOr { or, min, max } => {
+            ValueRule::NumberOr { or, min, max } => {
                 let is_allowed = |number: &i64| *number == or || (min..=max).contains(number);
                 text.parse().ok().filter(is_allowed).map(Value::Number)
             }
             // NaN isn't within any range, so it is refused.
-            Rule::Ratio => {
+            ValueRule::Ratio => {
                 let within = text.parse::<f64>().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio));
                 within.then_some(Value::Text(text))
             }
-            Rule::Any | Rule::Long => Some(Value::Text(text)),
-            Rule::OneOf(values) => values.contains(&text).then_some(Value::Text(text)),
-            Rule::Only { value, .. } => (text == value).then_some(Value::Text(text)),
-            Rule::ListOf(values) => {
+            ValueRule::Any | ValueRule::Long => Some(Value::Text(text)),
+            ValueRule::OneOf(values) => values.contains(&text).then_some(Value::Text(text)),
+            ValueRule::Only { value, .. } => (text == value).then_some(Value::Text(text)),
+            ValueRule::ListOf(values) => {
                 let are_known = text.split(',').all(|item| values.contains(&item.trim()));
                 (text.is_empty() || are_known).then_some(Value::Text(text))
             }
-            Rule::KafkaVersion => is_kafka_version(text).then_some(Value::Text(text)),
-            Rule::ReadOnly { .. } => None,
+            ValueRule::KafkaVersion => is_kafka_version(text).then_some(Value::Text(text)),
+            ValueRule::ReadOnly { .. } => None,
         }
     }
 
     /// The allowed values, as text for users.
     fn allowed(&self, kind: ConfigKind) -> String {
         match *self {
-            Rule::Boolean => "Expected value to be either true or false".to_owned(),
-            Rule::Number { min, max: i64::MAX } => {
+            ValueRule::Boolean => "Expected value to be either true or false".to_owned(),
+            ValueRule::Number { min, max: i64::MAX } => {
                 format!("Value must be a whole number of at least {min}")
             }
-            Rule::Number { min, max } if kind == ConfigKind::Int && max == i64::from(i32::MAX) => {
+            ValueRule::Number { min, max }
+                if kind == ConfigKind::Int && max == i64::from(i32::MAX) =>
+            {
                 format!("Value must be a whole number of 32 bits and at least {min}")
             }
-            Rule::Number { min, max } => {
+            ValueRule::Number { min, max } => {
                 format!("Value must be a whole number from {min} to {max}")
             }
-            Rule::NumberOr { or, min, max } => {
+            ValueRule::NumberOr { or, min, max } => {
                 format!("Value must be a whole number from {min} to {max}, or {or}")
             }
-            Rule::Ratio => "Value must be a number from 0 to 1".to_owned(),
-            Rule::Any | Rule::Long => "Any text is allowed".to_owned(),
-            Rule::OneOf(values) => format!("String must be one of: {}", values.join(", ")),
-            Rule::Only { value, why } => format!("Only {value} is allowed. {why}"),
-            Rule::ListOf(values) => {
+            ValueRule::Ratio => "Value must be a number from 0 to 1".to_owned(),
+            ValueRule::Any | ValueRule::Long => "Any text is allowed".to_owned(),
+            ValueRule::OneOf(values) => format!("String must be one of: {}", values.join(", ")),
+            ValueRule::Only { value, why } => format!("Only {value} is allowed. {why}"),
+            ValueRule::ListOf(values) => {
                 format!("Each item of the list must be one of: {}", values.join(", "))
             }
-            Rule::KafkaVersion => "Value must be a Kafka version, such as 3.0-IV1".to_owned(),
-            Rule::ReadOnly { why } => format!("Configuration is read-only. {why}"),
+            ValueRule::KafkaVersion => "Value must be a Kafka version, such as 3.0-IV1".to_owned(),
+            ValueRule::ReadOnly { why } => format!("Configuration is read-only. {why}"),
         }
     }
 }
@@ -347,7 +350,7 @@ pub(super) fn change_settings(
     let mut seen = BTreeSet::new();
     for (name, change) in changes {
         let setting = find(tables, name)?;
-        if let Rule::ReadOnly { why } = setting.rule {
+        if let ValueRule::ReadOnly { why } = setting.rule {
             return Err(ConfigError(format!("Configuration {name} is read-only. {why}")));
         }
         if !seen.insert(setting.name) {

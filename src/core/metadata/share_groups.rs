@@ -42,12 +42,12 @@ pub struct StartOffset {
 pub struct ShareGroup {
     /// The version of the catalog in which the group was created.
     pub since: u64,
-    pub subscriptions: BTreeMap<TopicId, Subscription>,
+    pub subscriptions: BTreeMap<TopicId, ShareSubscription>,
 }
 
 /// A share group's subscription to one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Subscription {
+pub struct ShareSubscription {
     /// The subscription's key. Together with a partition's key, it identifies a queue.
     pub key: u64,
     /// How many partitions the topic had when the subscription began. Later partitions are read
@@ -93,7 +93,7 @@ impl ShareGroups {
     }
 
     /// A group's subscription to a topic.
-    pub(crate) fn subscription(&self, id: &str, topic: TopicId) -> Option<&Subscription> {
+    pub(crate) fn subscription(&self, id: &str, topic: TopicId) -> Option<&ShareSubscription> {
         self.groups.get(id)?.subscriptions.get(&topic)
     }
 
@@ -103,7 +103,7 @@ impl ShareGroups {
     }
 
     /// The subscriptions to a topic, each with the id of its share group.
-    pub fn readers(&self, topic: TopicId) -> impl Iterator<Item = (&str, &Subscription)> {
+    pub fn readers(&self, topic: TopicId) -> impl Iterator<Item = (&str, &ShareSubscription)> {
         let owners = self.owners.range((topic, 0)..=(topic, u64::MAX));
         owners.filter_map(move |(_, id)| Some((id.as_str(), self.subscription(id, topic)?)))
     }
@@ -167,7 +167,7 @@ impl ShareGroups {
             let key = reader.u64()?;
             let partitions = reader.i32()?;
             let starts = read_list(reader, SHARE_STARTS_MAX, start)?;
-            Ok((topic, Subscription { key, partitions, starts }))
+            Ok((topic, ShareSubscription { key, partitions, starts }))
         };
         let groups = read_list(reader, SHARE_GROUPS_MAX, |reader| {
             let id = reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned();
@@ -270,7 +270,7 @@ impl Catalog {
         for (topic, partitions) in sizes {
             group.subscriptions.entry(topic).or_insert_with(|| {
                 all.owners.insert((topic, key), id.to_owned());
-                Subscription { key, partitions, starts: BTreeMap::new() }
+                ShareSubscription { key, partitions, starts: BTreeMap::new() }
             });
         }
     }

@@ -19,7 +19,7 @@ use hutong_protocol::model::moves::Motive;
 const TOLERANCE: f64 = 1.25;
 
 /// The shard that leads each group, from group 0 on.
-type Leaders = [Option<NodeShard>];
+type LeaderShards = [Option<NodeShard>];
 
 /// A move that the plan proposes.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ pub struct Proposed<'a> {
 }
 
 /// The partitions of one topic that are to have the same number of replicas.
-struct Share<'a> {
+struct ReplicaClass<'a> {
     topic: &'a Topic,
     /// The numbers of the partitions that may still move, by their shard and group.
     movable: BTreeMap<(NodeShard, RaftGroupId), Vec<i32>>,
@@ -43,7 +43,7 @@ struct Share<'a> {
 }
 
 /// The plan for the partitions with one number of replicas.
-struct Plan<'a> {
+struct SpreadPlan<'a> {
     /// The groups that take partitions, by the shard that leads them.
     groups: BTreeMap<NodeShard, Vec<RaftGroupId>>,
     /// How many partitions each group has.
@@ -62,7 +62,7 @@ impl Catalog {
         let (layout, mut moves) = (self.layout.with_own_shards(own_shards), Vec::new());
         let leaders = Vec::from_iter(layout.group_ids().map(|group| layout.leading_shard(group)));
         for (copies, mut shares) in self.shares(&leaders) {
-            let mut plan = Plan::new(self, &leaders, copies, &shares);
+            let mut plan = SpreadPlan::new(self, &leaders, copies, &shares);
             let room = most - moves.len();
             if plan.groups.is_empty() {
                 continue;
@@ -77,7 +77,7 @@ impl Catalog {
     }
 
     /// All partitions, by their number of replicas.
-    fn shares(&self, leaders: &Leaders) -> BTreeMap<usize, Vec<Share<'_>>> {
+    fn shares(&self, leaders: &LeaderShards) -> BTreeMap<usize, Vec<ReplicaClass<'_>>> {
         let (layout, mut all) = (&self.layout, BTreeMap::<_, Vec<_>>::new());
         let spares_catalog = self.spares_catalog();
         for topic in self.live_topics() {
@@ -88,7 +88,7 @@ impl Catalog {
                 let must_leave = may_move && group.0 == 0 && spares_catalog;
                 let copies =
                     if must_leave { layout.copies_usual() } else { layout.holders(group).len() };
-                let share = of_topic.entry(copies).or_insert_with(|| Share {
+                let share = of_topic.entry(copies).or_insert_with(|| ReplicaClass {
                     topic,
                     movable: BTreeMap::new(),
                     counts: BTreeMap::new(),
@@ -113,7 +113,7 @@ impl Catalog {
     }
 }
 
-impl Share<'_> {
+impl ReplicaClass<'_> {
     fn count(&self, shard: &NodeShard) -> usize {
         self.counts.get(shard).copied().unwrap_or(0)
     }
@@ -128,8 +128,13 @@ impl Share<'_> {
     }
 }
 
-impl<'a> Plan<'a> {
-    fn new(catalog: &Catalog, leaders: &Leaders, copies: usize, shares: &[Share<'_>]) -> Plan<'a> {
+impl<'a> SpreadPlan<'a> {
+    fn new(
+        catalog: &Catalog,
+        leaders: &LeaderShards,
+        copies: usize,
+        shares: &[ReplicaClass<'_>],
+    ) -> SpreadPlan<'a> {
         let (layout, mut groups) = (&catalog.layout, BTreeMap::<_, Vec<_>>::new());
         for group in catalog.groups_of(layout, copies, &Some(Vec::new())) {
             if let Some(shard) = leaders[group.0 as usize] {
@@ -141,11 +146,17 @@ impl<'a> Plan<'a> {
             *totals.entry(*shard).or_default() += count;
         }
         let loads = layout.group_ids().map(|group| catalog.partitions_in(group) as usize).collect();
-        Plan { groups, loads, totals, is_alone: layout.count_members() == 1, moves: Vec::new() }
+        SpreadPlan {
+            groups,
+            loads,
+            totals,
+            is_alone: layout.count_members() == 1,
+            moves: Vec::new(),
+        }
     }
 
     /// Adds one move that spreads a topic better, if there is one.
-    fn spread(&mut self, share: &mut Share<'a>) -> Option<()> {
+    fn spread(&mut self, share: &mut ReplicaClass<'a>) -> Option<()> {
         let to = self.groups.keys().min_by_key(|shard| (share.count(shard), self.totals[shard]))?;
         let to = self.place_on(*to, share)?;
         if let Some(partition) = share.in_catalog.pop() {
@@ -166,7 +177,7 @@ impl<'a> Plan<'a> {
 
     /// Adds one move from the shard with the most partitions to the one with the fewest, if the
     /// first has too many. The moved partition's topic is spread no worse by it.
-    fn relieve(&mut self, shares: &mut [Share<'a>]) -> Option<()> {
+    fn relieve(&mut self, shares: &mut [ReplicaClass<'a>]) -> Option<()> {
         let idlest = *self.groups.keys().min_by_key(|shard| self.totals[shard])?;
         let (&busiest, &most) = self.totals.iter().max_by_key(|(_, total)| **total)?;
         let average = self.totals.values().sum::<usize>() as f64 / self.groups.len() as f64;
@@ -190,14 +201,18 @@ impl<'a> Plan<'a> {
     }
 
     /// Chooses which of a shard's groups gets a topic's next partition.
-    fn place_on(&self, shard: NodeShard, share: &Share<'a>) -> Option<(NodeShard, RaftGroupId)> {
+    fn place_on(
+        &self,
+        shard: NodeShard,
+        share: &ReplicaClass<'a>,
+    ) -> Option<(NodeShard, RaftGroupId)> {
         let groups = self.groups[&shard].iter().copied();
         Some((shard, groups.min_by_key(|group| (share.count_in(*group), self.load(*group)))?))
     }
 
     fn take(
         &mut self,
-        share: &mut Share<'a>,
+        share: &mut ReplicaClass<'a>,
         (shard, group): (NodeShard, RaftGroupId),
     ) -> Option<i32> {
         let partition = share.movable.get_mut(&(shard, group))?.pop()?;
@@ -210,7 +225,7 @@ impl<'a> Plan<'a> {
 
     fn add(
         &mut self,
-        share: &mut Share<'a>,
+        share: &mut ReplicaClass<'a>,
         partition: i32,
         (shard, target): (NodeShard, RaftGroupId),
         motive: Motive,

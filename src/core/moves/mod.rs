@@ -36,7 +36,7 @@ mod source_ends;
 mod store;
 
 pub use message::{Adoption, Body, CopiedRange, Envelope, Header, Holding, Offer};
-pub use record::Record;
+pub use record::MoveRecord;
 pub use snapshot::{Epochs, StateSnapshot, StateSnapshotPart};
 pub use source_ends::SourceEnds;
-pub use store::{Arrival, Fence, Store};
+pub use store::{Arrival, Fence, MoveStore};

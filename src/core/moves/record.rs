@@ -9,7 +9,7 @@ use hutong_protocol::model::position::{Position, Term};
 
 /// A record about a move. To apply one, no clock, setting or catalog is needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Record {
+pub enum MoveRecord {
     /// In the source: the partition with this key is fenced, so it is closed to clients.
     Fenced(PartitionKey, Fence),
     /// In the source: the fence is lifted. If the partition has moved away, `left_by` is a version
@@ -33,52 +33,54 @@ pub enum Record {
     SourceEnds(PartitionKey, SourceEnds),
 }
 
-impl Record {
+impl MoveRecord {
     /// Appends the record's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let (tag, key) = match self {
-            Record::Fenced(key, _) => (1, key),
-            Record::Unfenced { key, .. } => (2, key),
-            Record::Copying(key) => (3, key),
-            Record::StateSnapshot(key, ..) => (4, key),
-            Record::Forgotten(key) => (5, key),
-            Record::HasDeadline(key) => (6, key),
-            Record::Erase(key, _) => (7, key),
-            Record::SourceEnds(key, _) => (8, key),
+            MoveRecord::Fenced(key, _) => (1, key),
+            MoveRecord::Unfenced { key, .. } => (2, key),
+            MoveRecord::Copying(key) => (3, key),
+            MoveRecord::StateSnapshot(key, ..) => (4, key),
+            MoveRecord::Forgotten(key) => (5, key),
+            MoveRecord::HasDeadline(key) => (6, key),
+            MoveRecord::Erase(key, _) => (7, key),
+            MoveRecord::SourceEnds(key, _) => (8, key),
         };
         out.push(tag);
         out.extend(key.0.to_le_bytes());
         match self {
-            Record::Fenced(_, fence) => fence.encode(out),
-            Record::Unfenced { left_by, .. } => out.extend(left_by.to_le_bytes()),
-            Record::StateSnapshot(_, term, part) => {
+            MoveRecord::Fenced(_, fence) => fence.encode(out),
+            MoveRecord::Unfenced { left_by, .. } => out.extend(left_by.to_le_bytes()),
+            MoveRecord::StateSnapshot(_, term, part) => {
                 out.extend(term.0.to_le_bytes());
                 part.encode(out);
             }
-            Record::Erase(_, until) => out.extend(until.0.to_le_bytes()),
-            Record::SourceEnds(_, ends) => ends.encode(out),
-            Record::Copying(_) | Record::Forgotten(_) | Record::HasDeadline(_) => {}
+            MoveRecord::Erase(_, until) => out.extend(until.0.to_le_bytes()),
+            MoveRecord::SourceEnds(_, ends) => ends.encode(out),
+            MoveRecord::Copying(_) | MoveRecord::Forgotten(_) | MoveRecord::HasDeadline(_) => {}
         }
     }
 
     /// The records in `bytes`, up to the first that can't be read.
-    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> {
-        read_all(bytes, Record::decode)
+    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<MoveRecord, DecodeError>> {
+        read_all(bytes, MoveRecord::decode)
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
+    fn decode(reader: &mut Reader<'_>) -> Result<MoveRecord, DecodeError> {
         let (tag, key) = (reader.u8()?, PartitionKey(reader.u32()?));
         Ok(match tag {
-            1 => Record::Fenced(key, Fence::decode(reader)?),
-            2 => Record::Unfenced { key, left_by: reader.u64()? },
-            3 => Record::Copying(key),
-            4 => {
-                Record::StateSnapshot(key, Term(reader.u64()?), StateSnapshotPart::decode(reader)?)
-            }
-            5 => Record::Forgotten(key),
-            6 => Record::HasDeadline(key),
-            7 => Record::Erase(key, Position(reader.u64()?)),
-            8 => Record::SourceEnds(key, SourceEnds::decode(reader)?),
+            1 => MoveRecord::Fenced(key, Fence::decode(reader)?),
+            2 => MoveRecord::Unfenced { key, left_by: reader.u64()? },
+            3 => MoveRecord::Copying(key),
+            4 => MoveRecord::StateSnapshot(
+                key,
+                Term(reader.u64()?),
+                StateSnapshotPart::decode(reader)?,
+            ),
+            5 => MoveRecord::Forgotten(key),
+            6 => MoveRecord::HasDeadline(key),
+            7 => MoveRecord::Erase(key, Position(reader.u64()?)),
+            8 => MoveRecord::SourceEnds(key, SourceEnds::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "record about a move", tag }),
         })
     }

@@ -1,7 +1,7 @@
 //! The snapshot of the state that a moving partition has beside its batches. It omits the offsets
 //! of open and aborted transactions, since the target finds them in the batches themselves.
 
-use crate::transactions::{Opened, Record};
+use crate::transactions::{Opened, TransactionRecord};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_list, read_list};
 use hutong_protocol::model::position::Offset;
 
@@ -60,7 +60,9 @@ impl StateSnapshot {
         self.epochs.encode(&mut out);
         put_bytes(&mut out, &self.producers);
         put_bytes(&mut out, &self.queues);
-        self.open.iter().for_each(|opened| Record::Opened(opened.clone()).encode(&mut out));
+        self.open
+            .iter()
+            .for_each(|opened| TransactionRecord::Opened(opened.clone()).encode(&mut out));
         out
     }
 
@@ -71,7 +73,7 @@ impl StateSnapshot {
     pub fn decode(bytes: &[u8]) -> Result<StateSnapshot, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let opened = |record| match record? {
-            Record::Opened(opened) => Ok(opened),
+            TransactionRecord::Opened(opened) => Ok(opened),
             _ => Err(DecodeError::Inconsistent("an image has a record that opens nothing".into())),
         };
         let (arrival_times, log_start) = match reader.i64()? {
@@ -84,7 +86,9 @@ impl StateSnapshot {
             epochs: Epochs::decode(reader)?,
             producers: reader.bytes(usize::MAX)?.to_vec(),
             queues: reader.bytes(usize::MAX)?.to_vec(),
-            open: Record::decode_all(reader.rest).map(opened).collect::<Result<_, _>>()?,
+            open: TransactionRecord::decode_all(reader.rest)
+                .map(opened)
+                .collect::<Result<_, _>>()?,
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::record::Record;
+use super::record::MoveRecord;
 use super::snapshot::{Epochs, StateSnapshot, StateSnapshotPart};
 use super::source_ends::SourceEnds;
 use hutong_protocol::limits::MOVES_MAX;
@@ -31,7 +31,7 @@ pub enum Arrival {
 
 /// All that a Raft group remembers of moves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Store {
+pub struct MoveStore {
     fences: BTreeMap<PartitionKey, Fence>,
     /// A catalog version that has the moves of all partitions which have left this Raft group, and
     /// whose fences are lifted. An older catalog still places them here, so a replica with an older
@@ -45,7 +45,7 @@ pub struct Store {
     source_ends: BTreeMap<PartitionKey, SourceEnds>,
 }
 
-impl Store {
+impl MoveStore {
     /// The partitions that are fenced for a move, with their fences.
     #[inline]
     pub fn fences(&self) -> &BTreeMap<PartitionKey, Fence> {
@@ -105,23 +105,25 @@ impl Store {
     /// If the chunks of a snapshot don't fit together.
     pub fn apply(
         &mut self,
-        record: Record,
+        record: MoveRecord,
     ) -> Result<Option<(PartitionKey, StateSnapshot)>, DecodeError> {
         match record {
-            Record::Fenced(key, fence) => _ = self.fences.insert(key, fence),
-            Record::Unfenced { key, left_by } => {
+            MoveRecord::Fenced(key, fence) => _ = self.fences.insert(key, fence),
+            MoveRecord::Unfenced { key, left_by } => {
                 self.fences.remove(&key);
                 self.left_by = self.left_by.max(left_by);
             }
-            Record::Copying(key) => _ = self.arrivals.insert(key, Arrival::Copying { draft: None }),
-            Record::Forgotten(key) => {
+            MoveRecord::Copying(key) => {
+                _ = self.arrivals.insert(key, Arrival::Copying { draft: None })
+            }
+            MoveRecord::Forgotten(key) => {
                 self.arrivals.remove(&key);
                 self.source_ends.remove(&key);
             }
-            Record::SourceEnds(key, ends) => _ = self.source_ends.insert(key, ends),
-            Record::HasDeadline(key) => _ = self.deadlines.entry(key).or_default(),
-            Record::Erase(key, until) => self.erase(key, until),
-            Record::StateSnapshot(key, term, part) => {
+            MoveRecord::SourceEnds(key, ends) => _ = self.source_ends.insert(key, ends),
+            MoveRecord::HasDeadline(key) => _ = self.deadlines.entry(key).or_default(),
+            MoveRecord::Erase(key, until) => self.erase(key, until),
+            MoveRecord::StateSnapshot(key, term, part) => {
                 return Ok(self
                     .add_part(key, term, part)?
                     .map(|state_snapshot| (key, state_snapshot)));
@@ -226,9 +228,9 @@ impl Arrival {
     }
 }
 
-impl crate::replicated::Store for Store {
+impl crate::replicated::Store for MoveStore {
     fn is_empty(&self) -> bool {
-        *self == Store::default()
+        *self == MoveStore::default()
     }
 
     fn encode(&self, out: &mut Vec<u8>) {

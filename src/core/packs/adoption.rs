@@ -7,12 +7,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::packs::Name;
+use crate::packs::ObjectName;
 use crate::packs::ancestry::{Ancestry, offsets_behind};
 pub use crate::packs::ancestry::{Backups, KeptRecords};
 use crate::packs::backups::{Ranker, Ranking};
 use crate::packs::claim_names::{ALIVE_MS, ClaimKind, ClaimName, family, is_split, since_adoption};
-use crate::packs::claims::{Claims, Halt, Held, Needs, Objects, Reading};
+use crate::packs::claims::{ClaimReading, Claims, Halt, Held, Needs, Objects};
 use crate::packs::collector::owner_of;
 
 /// A forecast of what is deleted if one cluster takes over the objects of another one.
@@ -120,7 +120,7 @@ impl<'a> Evidence<'a> {
             }
             // Skipping an unreadable claim errs on the safe side: more objects seem to be deleted,
             // and the adopting cluster has less proof of its descent.
-            let Reading::Held(held) = reading else { continue };
+            let ClaimReading::Held(held) = reading else { continue };
             if name.is_backup() && !held.last_entries.is_empty() {
                 ancestry.last_entries.insert(&name.text, held.last_entries.clone());
             }
@@ -159,7 +159,7 @@ impl<'a> Evidence<'a> {
         let gone_needs = last_needs(bucket.claims(), self.ancestry.all, self.gone)?;
         let common_needs = needs_of(bucket.claims(), common)?;
         let later_packs = objects.keys().filter(|object| {
-            Name::parse(object).is_some_and(|pack| self.adopted.contains(&pack.owner))
+            ObjectName::parse(object).is_some_and(|pack| self.adopted.contains(&pack.owner))
                 && gone_needs.has(object)
                 && !common_needs.has(object)
                 && !self.heir_needs.has(object)
@@ -232,12 +232,12 @@ fn last_needs(bucket: &mut dyn Claims, all: &[ClaimName], owner: u64) -> Result<
     let mut doubt = None;
     for name in own.into_iter().rev() {
         match bucket.try_read(name)? {
-            Reading::Held(held) => {
+            ClaimReading::Held(held) => {
                 needs.add(name, held);
                 return Ok(needs);
             }
-            Reading::Unreadable(why) => doubt = Some(Halt(why)),
-            Reading::Gone => {}
+            ClaimReading::Unreadable(why) => doubt = Some(Halt(why)),
+            ClaimReading::Gone => {}
         }
     }
     doubt.map_or(Ok(needs), Err)

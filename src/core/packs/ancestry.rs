@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::packs::backups::Progress;
+use crate::packs::backups::JournalReach;
 use crate::packs::claim_names::{ClaimName, is_split, since_adoption};
 use crate::packs::claims::{Claims, Halt, LastEntries};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -79,7 +79,7 @@ impl<'a> Ancestry<'a> {
             of_gone = vec![newest];
         }
         let progress =
-            |name: &ClaimName| self.last_entries.get(name.text.as_str()).map(Progress::of);
+            |name: &ClaimName| self.last_entries.get(name.text.as_str()).map(JournalReach::of);
         let mut candidates =
             Vec::from_iter(self.all.iter().filter(|name| progress(name).is_some()));
         candidates.sort_by_cached_key(|name| progress(name));

@@ -10,24 +10,24 @@
 use std::collections::BTreeMap;
 
 use crate::packs::claim_names::{ClaimName, family, is_split, since_adoption};
-use crate::packs::claims::{Claims, Halt, LastEntries, LiveObjects, Reading};
+use crate::packs::claims::{ClaimReading, Claims, Halt, LastEntries, LiveObjects};
 use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_protocol::model::position::{LogIndex, Term};
 
 /// How far a backup's journals reach. Of two backups, the newer one has the larger value. Raft
 /// group 0 is compared first, since it decides which other groups exist.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Progress {
+pub(super) struct JournalReach {
     catalog_term: Term,
     catalog_index: LogIndex,
     all_terms: u128,
     all_entries: u128,
 }
 
-impl Progress {
-    pub fn of(last_entries: &LastEntries) -> Progress {
+impl JournalReach {
+    pub fn of(last_entries: &LastEntries) -> JournalReach {
         let of_catalog = last_entries.get(&CATALOG_GROUP).copied().unwrap_or_default();
-        Progress {
+        JournalReach {
             catalog_term: of_catalog.term,
             catalog_index: of_catalog.index,
             all_terms: last_entries.values().map(|entry| u128::from(entry.term.0)).sum(),
@@ -104,7 +104,7 @@ struct Lineage {
 struct Candidate<'a> {
     name: &'a ClaimName,
     generation: Generation,
-    progress: Progress,
+    progress: JournalReach,
 }
 
 impl<'a> Ranker<'a> {
@@ -120,21 +120,23 @@ impl<'a> Ranker<'a> {
     }
 
     /// Adds a backup with the result of reading its claim.
-    pub fn add(&mut self, name: &'a ClaimName, reading: &Reading) {
+    pub fn add(&mut self, name: &'a ClaimName, reading: &ClaimReading) {
         match reading {
-            Reading::Held(held) => self.add_readable(name, Progress::of(&held.last_entries)),
-            Reading::Unreadable(why) => {
+            ClaimReading::Held(held) => {
+                self.add_readable(name, JournalReach::of(&held.last_entries))
+            }
+            ClaimReading::Unreadable(why) => {
                 self.note_generation(name);
                 self.unreadable.push(Unreadable { name: name.clone(), why: why.clone() });
             }
-            Reading::Gone => {
+            ClaimReading::Gone => {
                 self.note_generation(name);
                 self.gone.push(name);
             }
         }
     }
 
-    pub fn add_readable(&mut self, name: &'a ClaimName, progress: Progress) {
+    pub fn add_readable(&mut self, name: &'a ClaimName, progress: JournalReach) {
         let generation = self.note_generation(name);
         self.readable.push(Candidate { name, generation, progress });
     }
@@ -182,7 +184,7 @@ pub fn rank<'a>(
     for name in all.iter().filter(|name| name.is_backup() && is_wanted(name)) {
         let reading = bucket.try_read(name)?;
         ranker.add(name, &reading);
-        if let Reading::Held(held) = reading {
+        if let ClaimReading::Held(held) = reading {
             on_read(name, held);
         }
     }
@@ -191,7 +193,7 @@ pub fn rank<'a>(
 
 /// The backup that a restore takes.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Choice {
+pub struct BackupChoice {
     pub name: ClaimName,
     /// The backups with unreadable claims that were skipped, because their dates are earlier than
     /// that of the chosen backup.
@@ -203,7 +205,7 @@ pub struct Choice {
 /// # Errors
 /// If no backup matches, the newest one can't be read or has vanished, or the matching backups
 /// belong to different clusters.
-pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<Choice, Halt> {
+pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<BackupChoice, Halt> {
     choose_among(bucket, &|name| name.text.starts_with(beginning))
 }
 
@@ -214,7 +216,7 @@ pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<Choice, Halt> 
 pub fn choose_among(
     bucket: &mut dyn Claims,
     is_wanted: &dyn Fn(&ClaimName) -> bool,
-) -> Result<Choice, Halt> {
+) -> Result<BackupChoice, Halt> {
     let all = bucket.list()?;
     let found = rank(bucket, &all, is_wanted, |_, _| ())?;
     let Some((&newest, older)) = found.readable.split_first() else {
@@ -255,5 +257,5 @@ pub fn choose_among(
             gone.text, newest.text
         )));
     }
-    Ok(Choice { name: newest.clone(), passed_over: found.unreadable })
+    Ok(BackupChoice { name: newest.clone(), passed_over: found.unreadable })
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::packs::claim_names::{ClaimKind, ClaimName};
-use crate::packs::name::{Name, Span};
+use crate::packs::name::{ObjectName, Span};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Chain;
 
@@ -32,14 +32,14 @@ pub trait Claims: fmt::Display {
 
     /// Reads a claim. A deleted or damaged claim is a result, and not an error: the call only fails
     /// if the bucket is unreachable or busy.
-    fn try_read(&mut self, name: &ClaimName) -> Result<Reading, Halt>;
+    fn try_read(&mut self, name: &ClaimName) -> Result<ClaimReading, Halt>;
 
     /// Reads a claim, and fails if it is unreadable. Returns `None` if the claim has been deleted.
     fn read(&mut self, name: &ClaimName) -> Result<Option<LiveObjects>, Halt> {
         match self.try_read(name)? {
-            Reading::Held(held) => Ok(Some(held)),
-            Reading::Gone => Ok(None),
-            Reading::Unreadable(why) => Err(Halt(why)),
+            ClaimReading::Held(held) => Ok(Some(held)),
+            ClaimReading::Gone => Ok(None),
+            ClaimReading::Unreadable(why) => Err(Halt(why)),
         }
     }
 
@@ -52,7 +52,7 @@ pub trait Claims: fmt::Display {
 
 /// The result of reading a claim that a listing of the bucket has shown.
 #[derive(Debug)]
-pub enum Reading {
+pub enum ClaimReading {
     Held(LiveObjects),
     /// The claim was deleted after the bucket was listed.
     Gone,
@@ -76,12 +76,15 @@ pub struct LiveObjects {
 
 impl LiveObjects {
     /// The names of the packs and indexes that the claim holds.
-    pub fn packs(&self) -> impl Iterator<Item = Name> {
+    pub fn packs(&self) -> impl Iterator<Item = ObjectName> {
         self.spans.iter().flat_map(|(group, span)| span.names(*group))
     }
 
     /// The packs and indexes of the claim that are absent from a listing of a bucket.
-    pub fn missing_packs<'a>(&'a self, objects: &'a Objects) -> impl Iterator<Item = Name> + 'a {
+    pub fn missing_packs<'a>(
+        &'a self,
+        objects: &'a Objects,
+    ) -> impl Iterator<Item = ObjectName> + 'a {
         self.packs().filter(|name| !objects.contains_key(&name.to_string()))
     }
 
@@ -139,7 +142,7 @@ impl Needs {
 
     /// Whether any of the claims holds the object with this name.
     pub fn has(&self, object: &str) -> bool {
-        match Name::parse(object) {
+        match ObjectName::parse(object) {
             Some(name) => self.packs.has(name),
             None => {
                 self.parts.contains(object)
@@ -154,7 +157,7 @@ impl Needs {
 pub struct Held {
     /// The first name of each range of objects, with the range's last number. No two ranges
     /// overlap.
-    spans: BTreeMap<Name, u32>,
+    spans: BTreeMap<ObjectName, u32>,
     /// By owner and Raft group, the number from which on all objects are held, since a running
     /// cluster may still add them. This is the lowest next number in any of the owner's claims.
     next: BTreeMap<u64, BTreeMap<RaftGroupId, u32>>,
@@ -163,7 +166,7 @@ pub struct Held {
 impl Held {
     /// Holds a range of objects, and merges it with the ranges that it overlaps.
     pub fn add(&mut self, group: RaftGroupId, Span { owner, token, mut first, mut last }: Span) {
-        let name = |number| Name { owner, group, token, number };
+        let name = |number| ObjectName { owner, group, token, number };
         while let Some((&other, &end)) = self.spans.range(name(0)..=name(last)).next_back()
             && end >= first
         {
@@ -183,8 +186,8 @@ impl Held {
     }
 
     /// Whether a claim lists this pack or index, or a running cluster may still add it.
-    pub fn has(&self, name: Name) -> bool {
-        let span = self.spans.range(Name { number: 0, ..name }..=name).next_back();
+    pub fn has(&self, name: ObjectName) -> bool {
+        let span = self.spans.range(ObjectName { number: 0, ..name }..=name).next_back();
         let is_listed = span.is_some_and(|(_, last)| name.number <= *last);
         let may_be_added = self
             .next
@@ -195,7 +198,7 @@ impl Held {
 
     /// The packs and indexes that the claims list by name, and that must therefore be in the
     /// bucket.
-    pub fn names(&self) -> impl Iterator<Item = Name> {
+    pub fn names(&self) -> impl Iterator<Item = ObjectName> {
         self.spans
             .iter()
             .flat_map(|(first, &last)| Span { last, ..first.span() }.names(first.group))

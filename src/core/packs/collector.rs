@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::packs::Name;
-use crate::packs::backups::{self, Progress, Ranker, Ranking, Unreadable};
+use crate::packs::ObjectName;
+use crate::packs::backups::{self, JournalReach, Ranker, Ranking, Unreadable};
 use crate::packs::claim_names::{ClaimKind, ClaimName, family, is_split, since_adoption};
 use crate::packs::claims::{Claims, Halt, LiveObjects, Needs, Objects};
 
@@ -28,21 +28,21 @@ pub fn owner_of(object: &str) -> Option<u64> {
         [owner, "files", backup, number] => {
             hex(backup).and(number.parse::<u32>().ok()).and(hex(owner))
         }
-        _ => Name::parse(object).map(|name| name.owner),
+        _ => ObjectName::parse(object).map(|name| name.owner),
     }
 }
 
 /// The claims that were read so far, and what each owner needs because of them.
 #[derive(Default)]
-struct Tally {
+struct ClaimTally {
     /// How far the journals of each claim's backup reach, by the claim's name.
-    read: BTreeMap<String, Progress>,
+    read: BTreeMap<String, JournalReach>,
     needs: BTreeMap<u64, Needs>,
 }
 
-impl Tally {
+impl ClaimTally {
     fn add(&mut self, name: &ClaimName, held: LiveObjects) {
-        self.read.insert(name.text.clone(), Progress::of(&held.last_entries));
+        self.read.insert(name.text.clone(), JournalReach::of(&held.last_entries));
         self.needs.entry(name.owner).or_default().add(name, held);
     }
 
@@ -74,7 +74,7 @@ pub struct Inventory {
     /// The objects that each owner's claims hold.
     pub needs: BTreeMap<u64, Needs>,
     /// How far the journals of each claim's backup reach, by the claim's name.
-    progress: BTreeMap<String, Progress>,
+    progress: BTreeMap<String, JournalReach>,
 }
 
 impl Inventory {
@@ -83,7 +83,7 @@ impl Inventory {
     /// # Errors
     /// If a claim can't be read, or the claims keep changing.
     pub fn read(bucket: &mut dyn Claims) -> Result<Inventory, Halt> {
-        let mut tally = Tally::default();
+        let mut tally = ClaimTally::default();
         let names = tally.complete(bucket)?;
         Ok(Inventory { names, needs: tally.needs, progress: tally.read })
     }
@@ -185,9 +185,9 @@ fn expire(
     objects: &Objects,
     grace_ms: i64,
     backs_up: bool,
-) -> Result<Tally, Halt> {
+) -> Result<ClaimTally, Halt> {
     let mut all = bucket.list()?;
-    let mut tally = Tally::default();
+    let mut tally = ClaimTally::default();
     let family = family(&all, newest.owner);
     all.retain(|name| family.contains(&name.owner));
     let Some(newest) = all.iter().find(|name| name.text == newest.text) else { return Ok(tally) };

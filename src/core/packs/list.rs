@@ -9,16 +9,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::dense::Block;
-use crate::packs::record::{Pack, Record};
-use crate::packs::row::Row;
-use crate::packs::store::Store;
+use crate::packs::record::{Pack, PackRecord};
+use crate::packs::row::PackRow;
+use crate::packs::store::PackStore;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
 /// The live packs of a Raft group and their blocks, as far as the indexes have been read.
 #[derive(Debug, Default)]
 pub struct PackList {
-    rows: BTreeMap<PartitionKey, Row>,
+    rows: BTreeMap<PartitionKey, PackRow>,
     packs: BTreeMap<u32, Use>,
     /// The numbers of the packs that still contain deleted records.
     pub with_deleted: BTreeSet<u32>,
@@ -40,7 +40,7 @@ pub struct Use {
 impl PackList {
     /// Creates a list with the recent packs, which no index lists. The indexes are still to be
     /// read.
-    pub fn new(store: &Store) -> PackList {
+    pub fn new(store: &PackStore) -> PackList {
         let mut list =
             PackList { lacking: store.indexes.keys().copied().collect(), ..PackList::default() };
         store.recent.iter().for_each(|pack| list.add(pack, store));
@@ -53,7 +53,7 @@ impl PackList {
     }
 
     /// Adds the live packs of an index that has been read from the bucket.
-    pub fn on_index(&mut self, number: u32, packs: &[Pack], store: &Store) {
+    pub fn on_index(&mut self, number: u32, packs: &[Pack], store: &PackStore) {
         if self.lacking.remove(&number) {
             for pack in packs.iter().filter(|pack| store.is_live(pack.number)) {
                 self.add(pack, store);
@@ -62,27 +62,29 @@ impl PackList {
     }
 
     /// Updates the list after a journal record has been applied to the store.
-    pub fn follow(&mut self, record: &Record, store: &Store) {
+    pub fn follow(&mut self, record: &PackRecord, store: &PackStore) {
         match record {
-            Record::Added { replaces, pack, .. } => {
+            PackRecord::Added { replaces, pack, .. } => {
                 if let Some(replaced) = replaces {
                     self.drop_object(replaced);
                 }
                 self.add(pack, store);
             }
-            Record::Indexed { name, replaces, .. } => {
+            PackRecord::Indexed { name, replaces, .. } => {
                 if replaces.is_some_and(|old| self.lacking.remove(&old)) {
                     self.lacking.insert(name.number);
                 }
             }
-            Record::Dropped(numbers) => numbers.iter().for_each(|number| self.drop_object(number)),
-            Record::Forgotten(keys) => {
+            PackRecord::Dropped(numbers) => {
+                numbers.iter().for_each(|number| self.drop_object(number))
+            }
+            PackRecord::Forgotten(keys) => {
                 for key in keys {
                     self.trim(*key, Offset(i64::MAX));
                     self.rows.remove(key);
                 }
             }
-            Record::Owner(_) | Record::Swept(_) => {}
+            PackRecord::Owner(_) | PackRecord::Swept(_) => {}
         }
     }
 
@@ -94,7 +96,7 @@ impl PackList {
         self.lacking.remove(number);
     }
 
-    fn add(&mut self, pack: &Pack, store: &Store) {
+    fn add(&mut self, pack: &Pack, store: &PackStore) {
         let mut used = Use { bytes: pack.bytes, ..Use::default() };
         let mut whole_blocks = 0;
         for (key, block) in pack.blocks.iter().filter(|(key, _)| store.ends.contains_key(key)) {

@@ -33,9 +33,9 @@ mod row;
 mod store;
 
 pub use list::{PackList, Use};
-pub use name::{Name, Span};
-pub use record::{Index, Pack, Record};
-pub use store::{End, Store};
+pub use name::{ObjectName, Span};
+pub use record::{Pack, PackRecord, UploadedIndex};
+pub use store::{PackStore, UploadedEnd};
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use std::ops::Range;
 use crate::dense::Block;
 use crate::dense::block::bytes_of;
 use crate::journal::format::checksum;
-use crate::packs::name::Name;
+use crate::packs::name::ObjectName;
 use hutong_protocol::limits::ENTRY_BYTES_MAX;
 use hutong_protocol::model::codec::{
     DecodeError, Reader, put_list, put_option, read_all, read_list,
@@ -25,15 +25,15 @@ pub const NO_PACK: u32 = u32::MAX;
 
 /// A journal record that changes the packs or indexes of a Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Record {
+pub enum PackRecord {
     /// Sets the random number that identifies the cluster in its bucket. Only Raft group 0 has this
     /// record.
     Owner(u64),
     /// A pack has been uploaded. If it `replaces` another pack, it has all live records of that
     /// pack.
-    Added { name: Name, replaces: Option<u32>, at: Wallclock, pack: Pack },
+    Added { name: ObjectName, replaces: Option<u32>, at: Wallclock, pack: Pack },
     /// An index has been uploaded, and may replace an older index.
-    Indexed { name: Name, replaces: Option<u32>, index: Index },
+    Indexed { name: ObjectName, replaces: Option<u32>, index: UploadedIndex },
     /// The packs or indexes with these numbers are no longer live, and may be deleted.
     Dropped(Vec<u32>),
     /// These partitions have no live records in packs any more, so their packed ends are removed.
@@ -57,7 +57,7 @@ pub struct Pack {
 /// Describes an uploaded index. The index lists the `count` packs in the range `packs` that were
 /// live when it was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Index {
+pub struct UploadedIndex {
     pub packs: Range<u32>,
     pub count: u32,
 }
@@ -66,36 +66,36 @@ fn put_number(out: &mut Vec<u8>, number: u32) {
     out.extend(number.to_le_bytes());
 }
 
-impl Record {
+impl PackRecord {
     /// Appends the record to `out`, in the format of the journal.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Record::Owner(owner) => {
+            PackRecord::Owner(owner) => {
                 out.push(1);
                 out.extend(owner.to_le_bytes());
             }
-            Record::Added { name, replaces, at, pack } => {
+            PackRecord::Added { name, replaces, at, pack } => {
                 out.push(2);
                 name.encode(out);
                 put_option(out, *replaces, put_number);
                 out.extend(at.0.to_le_bytes());
                 pack.encode(out);
             }
-            Record::Indexed { name, replaces, index } => {
+            PackRecord::Indexed { name, replaces, index } => {
                 out.push(3);
                 name.encode(out);
                 put_option(out, *replaces, put_number);
                 index.encode(out);
             }
-            Record::Dropped(numbers) => {
+            PackRecord::Dropped(numbers) => {
                 out.push(4);
                 put_list(out, numbers.iter().copied(), put_number);
             }
-            Record::Forgotten(keys) => {
+            PackRecord::Forgotten(keys) => {
                 out.push(5);
                 put_list(out, keys.iter().map(|key| key.0), put_number);
             }
-            Record::Swept(at) => {
+            PackRecord::Swept(at) => {
                 out.push(6);
                 out.extend(at.0.to_le_bytes());
             }
@@ -103,26 +103,26 @@ impl Record {
     }
 
     /// Decodes consecutive records about packs from a journal entry, up to the first error.
-    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> {
+    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<PackRecord, DecodeError>> {
         read_all(bytes, |reader| {
             Ok(match reader.u8()? {
-                1 => Record::Owner(reader.u64()?),
-                2 => Record::Added {
-                    name: Name::decode(reader)?,
+                1 => PackRecord::Owner(reader.u64()?),
+                2 => PackRecord::Added {
+                    name: ObjectName::decode(reader)?,
                     replaces: reader.option(Reader::u32)?,
                     at: Wallclock(reader.i64()?),
                     pack: Pack::decode(reader)?,
                 },
-                3 => Record::Indexed {
-                    name: Name::decode(reader)?,
+                3 => PackRecord::Indexed {
+                    name: ObjectName::decode(reader)?,
                     replaces: reader.option(Reader::u32)?,
-                    index: Index::decode(reader)?,
+                    index: UploadedIndex::decode(reader)?,
                 },
-                4 => Record::Dropped(read_list(reader, usize::MAX, Reader::u32)?),
-                5 => Record::Forgotten(read_list(reader, usize::MAX, |reader| {
+                4 => PackRecord::Dropped(read_list(reader, usize::MAX, Reader::u32)?),
+                5 => PackRecord::Forgotten(read_list(reader, usize::MAX, |reader| {
                     reader.u32().map(PartitionKey)
                 })?),
-                6 => Record::Swept(Wallclock(reader.i64()?)),
+                6 => PackRecord::Swept(Wallclock(reader.i64()?)),
                 tag => return Err(DecodeError::UnknownTag { what: "record about packs", tag }),
             })
         })
@@ -169,11 +169,11 @@ impl Pack {
     }
 }
 
-impl Index {
+impl UploadedIndex {
     /// Describes an index of these packs, which must be sorted by number. Returns `None` if there
     /// are no packs.
-    pub fn of(packs: &[Pack]) -> Option<Index> {
-        Some(Index {
+    pub fn of(packs: &[Pack]) -> Option<UploadedIndex> {
+        Some(UploadedIndex {
             packs: packs.first()?.number..packs.last()?.number + 1,
             count: packs.len() as u32,
         })
@@ -185,15 +185,15 @@ impl Index {
         );
     }
 
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Index, DecodeError> {
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<UploadedIndex, DecodeError> {
         let start = reader.u32()?;
         let end = reader.u32()?;
-        Ok(Index { packs: start..end.max(start), count: reader.u32()? })
+        Ok(UploadedIndex { packs: start..end.max(start), count: reader.u32()? })
     }
 }
 
 /// Encodes an index of these packs, as the bytes that are uploaded to the bucket.
-pub fn encode_index(name: Name, packs: &[Pack]) -> Vec<u8> {
+pub fn encode_index(name: ObjectName, packs: &[Pack]) -> Vec<u8> {
     let mut out = INDEX_MAGIC.to_vec();
     name.encode(&mut out);
     put_list(&mut out, packs, |out, pack| pack.encode(out));
@@ -203,10 +203,10 @@ pub fn encode_index(name: Name, packs: &[Pack]) -> Vec<u8> {
 
 /// Decodes the packs that an index lists. Returns `None` if the bytes are damaged, or belong to an
 /// index with another name.
-pub fn decode_index(name: Name, object: &[u8]) -> Option<Vec<Pack>> {
+pub fn decode_index(name: ObjectName, object: &[u8]) -> Option<Vec<Pack>> {
     let (body, _) =
         object.split_last_chunk().filter(|(body, crc)| checksum(body).to_le_bytes() == **crc)?;
     let mut reader = Reader::new(body.strip_prefix(INDEX_MAGIC)?);
-    Name::decode(&mut reader).ok().filter(|own| *own == name)?;
+    ObjectName::decode(&mut reader).ok().filter(|own| *own == name)?;
     read_list(&mut reader, usize::MAX, Pack::decode).ok()
 }

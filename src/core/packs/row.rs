@@ -12,7 +12,7 @@ const CHUNK_BLOCKS: usize = 128;
 
 /// The blocks that one partition has in the bucket, sorted by offset. No two blocks overlap.
 #[derive(Debug, Default)]
-pub(super) struct Row {
+pub(super) struct PackRow {
     chunks: VecDeque<Chunk>,
     pub bytes: u64,
 }
@@ -28,23 +28,23 @@ struct Chunk {
 }
 
 /// The position of a block: the index of its chunk, and its index within that chunk.
-struct Cursor {
+struct BlockCursor {
     chunk: usize,
     at: usize,
 }
 
-impl Row {
+impl PackRow {
     /// Finds the first block that has this offset or a later one.
-    fn locate(&self, offset: Offset) -> Cursor {
+    fn locate(&self, offset: Offset) -> BlockCursor {
         let is_before = |block: &Block| block.next <= offset;
         let chunk = self.chunks.partition_point(|chunk| chunk.blocks.last().is_some_and(is_before));
         let at = self.chunks.get(chunk).map_or(0, |chunk| chunk.blocks.partition_point(is_before));
-        Cursor { chunk, at }
+        BlockCursor { chunk, at }
     }
 
     /// The blocks from the first one that has this offset or a later one.
     pub fn from(&self, offset: Offset) -> impl Iterator<Item = &Block> {
-        let Cursor { chunk, at } = self.locate(offset);
+        let BlockCursor { chunk, at } = self.locate(offset);
         self.chunks.range(chunk..).flat_map(|chunk| &chunk.blocks).skip(at)
     }
 
@@ -67,7 +67,7 @@ impl Row {
 
     /// Adds a block. Its offsets must not overlap those of any block in the list.
     pub fn insert(&mut self, block: Block) {
-        let Cursor { chunk: mut nth, mut at } = self.locate(block.first);
+        let BlockCursor { chunk: mut nth, mut at } = self.locate(block.first);
         let max_timestamp = block.max_timestamp;
         let number = block.file.0;
         if at == 0 && nth > 0 && self.chunks[nth - 1].blocks.len() < CHUNK_BLOCKS {
@@ -99,7 +99,7 @@ impl Row {
     /// block's size in bytes if the whole block is removed.
     pub fn remove(&mut self, offsets: Range<Offset>, mut on_loss: impl FnMut(u32, Option<u32>)) {
         loop {
-            let Cursor { chunk: nth, at } = self.locate(offsets.start);
+            let BlockCursor { chunk: nth, at } = self.locate(offsets.start);
             let Some(Chunk { blocks, .. }) = self.chunks.get_mut(nth) else { return };
             let until = blocks.partition_point(|block| block.next <= offsets.end).max(at);
             for block in blocks.drain(at..until) {

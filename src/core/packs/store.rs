@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::packs::name::{Name, Span};
-use crate::packs::record::{Index, Pack, Record};
+use crate::packs::name::{ObjectName, Span};
+use crate::packs::record::{Pack, PackRecord, UploadedIndex};
 use crate::replicated;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_option, read_list};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -13,7 +13,7 @@ use hutong_protocol::model::time::Wallclock;
 
 /// The state that results from applying a Raft group's journal records about packs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Store {
+pub struct PackStore {
     /// The random number that identifies the cluster in its bucket. Only Raft group 0 stores it.
     pub owner: Option<u64>,
     /// The lowest number that a new pack or index may have. Uploads with lower numbers are
@@ -25,16 +25,16 @@ pub struct Store {
     /// range.
     spans: BTreeMap<u32, Span>,
     /// How far each partition has been uploaded to the bucket.
-    pub ends: BTreeMap<PartitionKey, End>,
+    pub ends: BTreeMap<PartitionKey, UploadedEnd>,
     /// The live indexes, by their object numbers.
-    pub indexes: BTreeMap<u32, Index>,
+    pub indexes: BTreeMap<u32, UploadedIndex>,
     /// The packs that no index lists, oldest first.
     pub recent: Vec<Pack>,
 }
 
 /// How far a partition's records have been uploaded to the bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct End {
+pub struct UploadedEnd {
     /// The first offset that hasn't been uploaded yet.
     pub next: Offset,
     /// An upper bound of the timestamps of the partition's uploaded records.
@@ -43,20 +43,20 @@ pub struct End {
     pub added_at: Wallclock,
 }
 
-impl Store {
+impl PackStore {
     /// Applies a journal record. Returns false if the record is ignored, because it adds an object
     /// whose number is too low.
-    pub fn apply(&mut self, record: &Record) -> bool {
+    pub fn apply(&mut self, record: &PackRecord) -> bool {
         match record {
-            Record::Owner(owner) => self.owner = self.owner.or(Some(*owner)),
+            PackRecord::Owner(owner) => self.owner = self.owner.or(Some(*owner)),
             // A new pack or index with a number below `next` is ignored. No claim protects it, so
             // the garbage collector may have deleted it already.
-            Record::Added { name, .. } | Record::Indexed { name, .. }
+            PackRecord::Added { name, .. } | PackRecord::Indexed { name, .. }
                 if name.number < self.next =>
             {
                 return false;
             }
-            Record::Added { name, replaces, at, pack } => {
+            PackRecord::Added { name, replaces, at, pack } => {
                 if self.spans.is_empty() {
                     self.swept_at = *at;
                 }
@@ -66,24 +66,24 @@ impl Store {
                     for (key, block) in &pack.blocks {
                         let end = self.ends.entry(*key).or_default();
                         let max_timestamp = end.max_timestamp.max(block.max_timestamp);
-                        *end = End { next: block.next, max_timestamp, added_at: *at };
+                        *end = UploadedEnd { next: block.next, max_timestamp, added_at: *at };
                     }
                 }
                 self.recent.push(pack.clone());
             }
-            Record::Indexed { name, replaces, index } => {
+            PackRecord::Indexed { name, replaces, index } => {
                 self.add(*name, *replaces);
                 self.recent.retain(|pack| !index.packs.contains(&pack.number));
                 self.indexes.insert(name.number, index.clone());
             }
-            Record::Dropped(numbers) => numbers.iter().for_each(|number| self.remove(*number)),
-            Record::Forgotten(keys) => keys.iter().for_each(|key| _ = self.ends.remove(key)),
-            Record::Swept(at) => self.swept_at = *at,
+            PackRecord::Dropped(numbers) => numbers.iter().for_each(|number| self.remove(*number)),
+            PackRecord::Forgotten(keys) => keys.iter().for_each(|key| _ = self.ends.remove(key)),
+            PackRecord::Swept(at) => self.swept_at = *at,
         }
         true
     }
 
-    fn add(&mut self, name: Name, replaces: Option<u32>) {
+    fn add(&mut self, name: ObjectName, replaces: Option<u32>) {
         self.next = name.number.saturating_add(1);
         match self.spans.values_mut().next_back() {
             Some(span) if span.name(name.group, span.last.saturating_add(1)) == name => {
@@ -123,7 +123,7 @@ impl Store {
     }
 
     /// The name in the bucket of the pack or index with this number, if that object is live.
-    pub fn name(&self, group: RaftGroupId, number: u32) -> Option<Name> {
+    pub fn name(&self, group: RaftGroupId, number: u32) -> Option<ObjectName> {
         Some(self.span_of(number)?.name(group, number))
     }
 
@@ -138,7 +138,7 @@ impl Store {
     }
 }
 
-impl replicated::Store for Store {
+impl replicated::Store for PackStore {
     fn is_empty(&self) -> bool {
         self.next == 0 && self.owner.is_none()
     }
@@ -165,7 +165,7 @@ impl replicated::Store for Store {
 
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
         let mut reader = Reader::new(bytes);
-        *self = Store {
+        *self = PackStore {
             owner: reader.option(Reader::u64)?,
             next: reader.u32()?,
             swept_at: Wallclock(reader.i64()?),
@@ -174,7 +174,7 @@ impl replicated::Store for Store {
             })?,
             ends: read_list(&mut reader, usize::MAX, |reader| {
                 let key = PartitionKey(reader.u32()?);
-                let end = End {
+                let end = UploadedEnd {
                     next: Offset(reader.i64()?),
                     max_timestamp: reader.i64()?,
                     added_at: Wallclock(reader.i64()?),
@@ -182,7 +182,7 @@ impl replicated::Store for Store {
                 Ok((key, end))
             })?,
             indexes: read_list(&mut reader, usize::MAX, |reader| {
-                Ok((reader.u32()?, Index::decode(reader)?))
+                Ok((reader.u32()?, UploadedIndex::decode(reader)?))
             })?,
             recent: read_list(&mut reader, usize::MAX, Pack::decode)?,
         };

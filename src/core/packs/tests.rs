@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use crate::dense::Block;
 use crate::packs::claims::Held;
 use crate::packs::record::{decode_index, encode_index};
-use crate::packs::{Index, Name, Pack, PackList, Record, Span, Store};
+use crate::packs::{ObjectName, Pack, PackList, PackRecord, PackStore, Span, UploadedIndex};
 use crate::replicated::Store as _;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
@@ -17,22 +17,22 @@ use hutong_protocol::model::time::Wallclock;
 const KEY: PartitionKey = PartitionKey(3);
 const GROUP: RaftGroupId = RaftGroupId(1);
 
-fn name(number: u32) -> Name {
-    Name { owner: 7, group: GROUP, token: 9, number }
+fn name(number: u32) -> ObjectName {
+    ObjectName { owner: 7, group: GROUP, token: 9, number }
 }
 
 #[derive(Default)]
-struct Leader {
-    store: Store,
+struct ModelLeader {
+    store: PackStore,
     list: PackList,
     indexes: BTreeMap<u32, Vec<u8>>,
 }
 
-impl Leader {
-    fn apply(&mut self, record: Record) {
+impl ModelLeader {
+    fn apply(&mut self, record: PackRecord) {
         let mut bytes = Vec::new();
         record.encode(&mut bytes);
-        assert!(Record::decode_all(&bytes).eq([Ok(record.clone())]));
+        assert!(PackRecord::decode_all(&bytes).eq([Ok(record.clone())]));
         assert!(self.store.apply(&record));
         self.list.follow(&record, &self.store);
     }
@@ -41,7 +41,7 @@ impl Leader {
         let number = self.store.next;
         let blocks = blocks.iter().map(|block| (KEY, Block { file: DenseId(number), ..*block }));
         let pack = Pack::new(number, blocks.collect());
-        self.apply(Record::Added { name: name(number), replaces, at: Wallclock(5), pack });
+        self.apply(PackRecord::Added { name: name(number), replaces, at: Wallclock(5), pack });
     }
 
     fn append(&mut self, count: i64) -> Vec<Block> {
@@ -62,16 +62,16 @@ impl Leader {
     }
 
     fn index(&mut self) {
-        let Some(index) = Index::of(&self.store.recent) else { return };
+        let Some(index) = UploadedIndex::of(&self.store.recent) else { return };
         let name = name(self.store.next);
         self.indexes.insert(name.number, encode_index(name, &self.store.recent));
-        self.apply(Record::Indexed { name, replaces: None, index });
+        self.apply(PackRecord::Indexed { name, replaces: None, index });
     }
 
     /// Acts as a new leader that loads the checkpoint, and reads the indexes in reverse order.
     /// Returns the size in bytes of the checkpoint, and the resulting list of blocks.
     fn successor(&self) -> (usize, PackList) {
-        let (mut bytes, mut store) = (Vec::new(), Store::default());
+        let (mut bytes, mut store) = (Vec::new(), PackStore::default());
         self.store.encode(&mut bytes);
         store.load(&bytes).unwrap();
         assert_eq!(store, self.store);
@@ -88,7 +88,7 @@ impl Leader {
 proptest! {
     #[test]
     fn members_list_the_same_blocks(steps in prop::collection::vec((0..5, 1..200i64), 1..30)) {
-        let (mut leader, mut model, mut start) = <(Leader, Vec<Block>, Offset)>::default();
+        let (mut leader, mut model, mut start) = <(ModelLeader, Vec<Block>, Offset)>::default();
         for (kind, size) in steps {
             match kind {
                 0 => leader.index(),
@@ -135,7 +135,7 @@ proptest! {
         }
         prop_assert!(held.names().eq(model.iter().copied()));
         for name in (0..50).map(name) {
-            let orphan = Name { token: 10, ..name };
+            let orphan = ObjectName { token: 10, ..name };
             prop_assert_eq!((held.has(name), held.has(orphan)), (model.contains(&name), false));
         }
     }
@@ -146,15 +146,17 @@ fn a_running_cluster_holds_all_that_it_may_still_add() {
     let (mut held, added) = (Held::default(), RaftGroupId(2));
     held.add_future(7, &BTreeMap::from([(GROUP, 9), (added, 4)]));
     held.add_future(7, &BTreeMap::from([(GROUP, 5)]));
-    assert!(held.has(name(5)) && !held.has(name(4)) && !held.has(Name { owner: 8, ..name(5) }));
-    assert!([added, RaftGroupId(3)].iter().all(|&group| held.has(Name { group, ..name(0) })));
-    assert_eq!(Name::parse(&name(5).to_string()), Some(name(5)));
-    assert_eq!(Name::parse(&format!("{}-copy", name(5))), None);
+    assert!(
+        held.has(name(5)) && !held.has(name(4)) && !held.has(ObjectName { owner: 8, ..name(5) })
+    );
+    assert!([added, RaftGroupId(3)].iter().all(|&group| held.has(ObjectName { group, ..name(0) })));
+    assert_eq!(ObjectName::parse(&name(5).to_string()), Some(name(5)));
+    assert_eq!(ObjectName::parse(&format!("{}-copy", name(5))), None);
 }
 
 #[test]
 fn a_terabyte_adds_little_to_a_checkpoint() {
-    let mut leader = Leader::default();
+    let mut leader = ModelLeader::default();
     for pack in 1..235 * 128 {
         leader.append(32);
         if pack % 128 == 0 {

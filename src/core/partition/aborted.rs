@@ -30,12 +30,12 @@ pub struct Aborted {
 #[derive(Clone, Debug, Default)]
 pub(super) struct AbortedList {
     /// No block is empty.
-    blocks: VecDeque<Block>,
+    blocks: VecDeque<AbortedBlock>,
     count: usize,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Block {
+struct AbortedBlock {
     packed: Vec<u8>,
     count: usize,
     last: Aborted,
@@ -54,8 +54,8 @@ impl AbortedList {
 
     /// Adds the newest aborted transaction. All later ones must begin at or after `later_from`.
     pub fn push(&mut self, aborted: Aborted, later_from: Offset) {
-        if self.blocks.back().is_none_or(Block::is_full) {
-            self.blocks.push_back(Block::default());
+        if self.blocks.back().is_none_or(AbortedBlock::is_full) {
+            self.blocks.push_back(AbortedBlock::default());
         }
         let block = self.blocks.back_mut().expect("there is a block with room");
         block.push(aborted);
@@ -68,7 +68,7 @@ impl AbortedList {
         let start = self.blocks.partition_point(|block| block.last.marker < from);
         let last = self.blocks.partition_point(|block| block.later_from < to);
         let blocks = self.blocks.range(start..(last + 1).clamp(start, self.blocks.len()));
-        let near = blocks.filter(move |block| block.begins < to).flat_map(Block::unpack);
+        let near = blocks.filter(move |block| block.begins < to).flat_map(AbortedBlock::unpack);
         near.filter(move |aborted| aborted.marker >= from && aborted.first < to)
     }
 
@@ -85,7 +85,7 @@ impl AbortedList {
         let gone = block.unpack().take_while(|aborted| aborted.marker < before).zip(1..).last();
         if let Some((aborted, gone)) = gone {
             last = Some(aborted.marker);
-            let mut rest = Block { later_from: block.later_from, ..Block::default() };
+            let mut rest = AbortedBlock { later_from: block.later_from, ..AbortedBlock::default() };
             block.unpack().skip(gone).for_each(|aborted| rest.push(aborted));
             *block = rest;
             self.count -= gone;
@@ -111,7 +111,8 @@ impl AbortedList {
             // A block may exceed `BLOCK_BYTES` by its last transaction. And `forget` encodes a
             // block's new first transaction as a delta from 0, which may take more bytes.
             let mut rest = reader.bytes(BLOCK_BYTES + 2 * PACKED_BYTES_MAX)?;
-            let mut block = Block { packed: rest.to_vec(), later_from, ..Block::default() };
+            let mut block =
+                AbortedBlock { packed: rest.to_vec(), later_from, ..AbortedBlock::default() };
             while block.count == 0 || !rest.is_empty() {
                 let next = take_aborted(&mut rest, block.last).ok_or(DecodeError::Truncated)?;
                 if next.marker <= marker || !(earliest..next.marker).contains(&next.first) {
@@ -131,7 +132,7 @@ impl AbortedList {
     }
 }
 
-impl Block {
+impl AbortedBlock {
     fn is_full(&self) -> bool {
         self.packed.len() >= BLOCK_BYTES
     }

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use crate::partition::index::{Index, IndexEntry, Stored};
-use crate::partition::producers::{NO_MARKER, Producer, Producers, Remembered};
+use crate::partition::index::{Index, IndexEntry, StoredIndex};
+use crate::partition::producers::{NO_MARKER, ProducerState, Producers, Remembered};
 use crate::partition::{EpochStart, Partition};
 use hutong_protocol::model::codec::{DecodeError, Reader};
 use hutong_protocol::model::ids::PartitionKey;
@@ -102,7 +102,7 @@ impl Producers {
     }
 }
 
-fn encode_index(index: &Stored<'_>, out: &mut Vec<u8>) {
+fn encode_index(index: &StoredIndex<'_>, out: &mut Vec<u8>) {
     put(out, index.bytes_appended);
     put(out, index.max_timestamp.unwrap_or(i64::MIN) as u64);
     put(out, (index.index_entries.len() + index.more.len()) as u64);
@@ -146,7 +146,7 @@ fn decode_producers(reader: &mut Reader<'_>) -> Result<Producers, DecodeError> {
             })
         })?;
         let batches = VecDeque::from(batches);
-        producers.insert(id, Producer { epoch, coordinator_epoch: NO_MARKER, batches });
+        producers.insert(id, ProducerState { epoch, coordinator_epoch: NO_MARKER, batches });
     }
     Ok(producers)
 }

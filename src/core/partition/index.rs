@@ -390,10 +390,10 @@ impl Index {
 
     /// The index as a checkpoint stores it: with only sparse index entries, as after a restart. It
     /// covers the runs before `end`. `bytes` is the size of the runs after that.
-    pub(super) fn stored(&self, end: Offset, bytes: u64) -> Stored<'_> {
+    pub(super) fn stored(&self, end: Offset, bytes: u64) -> StoredIndex<'_> {
         let index_entries =
             self.index_entries.partition_point(|index_entry| index_entry.offset < end);
-        let mut stored = Stored {
+        let mut stored = StoredIndex {
             index_entries: self.index_entries.range(..index_entries),
             more: Vec::new(),
             // `bytes_appended` may be less than `bytes` if the partition was deleted and created
@@ -431,7 +431,7 @@ impl Index {
 }
 
 /// A partition's index as a checkpoint stores it, without the list of recent runs.
-pub(super) struct Stored<'a> {
+pub(super) struct StoredIndex<'a> {
     /// The existing sparse index entries. `more` has the additional ones that cover the recent
     /// runs.
     pub index_entries: vec_deque::Iter<'a, IndexEntry>,

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
-use crate::partition::transactions::Open;
+use crate::partition::transactions::OpenOffsets;
 use hutong_protocol::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
 use hutong_protocol::model::position::Offset;
 
@@ -45,7 +45,7 @@ pub enum SequenceCheck {
 /// The producers of one partition.
 #[derive(Clone, Debug, Default)]
 pub struct Producers {
-    by_id: FxHashMap<i64, Producer>,
+    by_id: FxHashMap<i64, ProducerState>,
     /// The candidates for eviction, least recently active first, each as the offset of its last
     /// batch and its id. The list is built when `by_id` is full, and is empty before that. If a
     /// producer has sent another batch since, its item is outdated and is skipped.
@@ -58,7 +58,7 @@ pub(crate) const NO_MARKER: i32 = -1;
 
 /// The epoch of a producer and its last batches, oldest first.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Producer {
+pub struct ProducerState {
     pub epoch: i16,
     /// The coordinator epoch in the producer's last transaction marker, or `NO_MARKER`. Checkpoints
     /// don't store it.
@@ -66,7 +66,7 @@ pub struct Producer {
     pub batches: VecDeque<Remembered>,
 }
 
-impl Producer {
+impl ProducerState {
     fn last_offset(&self) -> Option<Offset> {
         self.batches.back().map(|batch| batch.base_offset)
     }
@@ -121,14 +121,14 @@ impl Producers {
     /// Remembers a batch that was appended, in a partition that may have open transactions.
     pub(super) fn appended_beside(
         &mut self,
-        open: Option<&Open>,
+        open: Option<&OpenOffsets>,
         sequence: &Sequence,
         base_offset: Offset,
     ) {
         if !self.by_id.contains_key(&sequence.producer_id) {
             self.make_room(open);
         }
-        let producer = self.by_id.entry(sequence.producer_id).or_insert_with(|| Producer {
+        let producer = self.by_id.entry(sequence.producer_id).or_insert_with(|| ProducerState {
             epoch: sequence.epoch,
             coordinator_epoch: NO_MARKER,
             batches: VecDeque::new(),
@@ -172,8 +172,8 @@ impl Producers {
     /// producer costs about the same, however many there are.
     ///
     /// Producers with an open transaction are never evicted, and don't count towards the limit.
-    fn make_room(&mut self, open: Option<&Open>) {
-        while self.by_id.len() >= PRODUCERS_PER_PARTITION_MAX + open.map_or(0, Open::len) {
+    fn make_room(&mut self, open: Option<&OpenOffsets>) {
+        while self.by_id.len() >= PRODUCERS_PER_PARTITION_MAX + open.map_or(0, OpenOffsets::len) {
             let Some((last, id)) = self.silent.pop_front() else {
                 let all = self.by_id.iter().map(|(id, producer)| (producer.last_offset(), *id));
                 let mut all: Vec<_> = all.collect();
@@ -191,7 +191,7 @@ impl Producers {
 
     /// Forgets the producers whose last batch lies before an offset, unless they have an open
     /// transaction. Returns how many.
-    pub(super) fn forget(&mut self, before: Offset, open: Option<&Open>) -> usize {
+    pub(super) fn forget(&mut self, before: Offset, open: Option<&OpenOffsets>) -> usize {
         let count = self.by_id.len();
         self.by_id.retain(|id, producer| {
             producer.last_offset() >= Some(before) || open.is_some_and(|open| open.contains_key(id))
@@ -230,13 +230,13 @@ impl Producers {
     }
 
     /// All producers, by ascending id.
-    pub fn sorted(&self) -> Vec<(i64, &Producer)> {
+    pub fn sorted(&self) -> Vec<(i64, &ProducerState)> {
         let mut all: Vec<_> = self.by_id.iter().map(|(id, producer)| (*id, producer)).collect();
         all.sort_unstable_by_key(|(id, _)| *id);
         all
     }
 
-    pub(super) fn insert(&mut self, id: i64, producer: Producer) {
+    pub(super) fn insert(&mut self, id: i64, producer: ProducerState) {
         self.by_id.insert(id, producer);
     }
 }

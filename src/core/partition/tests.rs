@@ -11,15 +11,15 @@ use super::*;
 use hutong_protocol::limits::PRODUCERS_PER_PARTITION_MAX;
 
 /// A partition, and the runs that were appended to it.
-struct Model {
+struct PartitionModel {
     partition: Partition,
     runs: Vec<RunPlace>,
     evicted: usize,
 }
 
-impl Model {
-    fn new() -> Model {
-        Model { partition: Partition::new(PartitionKey(1)), runs: Vec::new(), evicted: 0 }
+impl PartitionModel {
+    fn new() -> PartitionModel {
+        PartitionModel { partition: Partition::new(PartitionKey(1)), runs: Vec::new(), evicted: 0 }
     }
 
     fn append(&mut self, records: i64, bytes: u32, gap: u64, timestamp: i64) {
@@ -88,7 +88,7 @@ proptest! {
         told in 0usize..60,
         asked in prop::collection::vec(0i64..3000, 20),
     ) {
-        let mut model = Model::new();
+        let mut model = PartitionModel::new();
         for (records, bytes, gap, timestamp) in runs {
             model.append(records, bytes, gap, timestamp);
         }
@@ -116,7 +116,7 @@ proptest! {
         evict in 0usize..60,
     ) {
         let committed = committed.min(runs.len() - 1);
-        let mut model = Model::new();
+        let mut model = PartitionModel::new();
         let mut end = Offset(0);
         for (number, (records, bytes, timestamp)) in (0..).zip(&runs) {
             let base = model.partition.log_end();
@@ -157,7 +157,7 @@ proptest! {
         evict in 0usize..60,
         timestamp in 0i64..110,
     ) {
-        let mut model = Model::new();
+        let mut model = PartitionModel::new();
         for (bytes, at) in runs {
             model.append(1, bytes, 0, at);
         }
@@ -176,7 +176,7 @@ proptest! {
         evict in 0usize..60,
         keep in 0u64..400_000,
     ) {
-        let mut model = Model::new();
+        let mut model = PartitionModel::new();
         for (bytes, at) in runs {
             model.append(1, bytes, 0, at);
         }
@@ -262,7 +262,7 @@ fn whoever_was_silent_for_longest_is_forgotten() {
 
 /// A committed partition with ten records for each of these terms.
 fn of_terms(terms: &[u64]) -> Partition {
-    let mut model = Model::new();
+    let mut model = PartitionModel::new();
     terms.iter().for_each(|term| model.append_uncommitted(Term(*term), 10, 100, 9, 0));
     model.partition.commit(model.partition.log_end());
     model.partition
@@ -299,7 +299,7 @@ fn epochs_end_where_an_empty_partition_begins() {
 
 #[test]
 fn the_largest_timestamp_is_that_of_a_record_that_is_left() {
-    let mut model = Model::new();
+    let mut model = PartitionModel::new();
     for timestamp in [10, 90, 20, 30, 25] {
         model.append(2, 100, 0, timestamp);
     }
@@ -316,9 +316,9 @@ fn the_largest_timestamp_is_that_of_a_record_that_is_left() {
 
 #[test]
 fn records_without_a_known_age_stay_until_later_ones_may_go() {
-    let mut model = Model::new();
+    let mut model = PartitionModel::new();
     let by_time = Retention { timestamp: Some(50), bytes: None };
-    let retained = |model: &Model| {
+    let retained = |model: &PartitionModel| {
         model.partition.index.retained_from(&by_time, model.partition.high_watermark())
     };
     model.append(1, 100, 0, -1);

@@ -17,12 +17,12 @@ use hutong_protocol::model::position::Offset;
 pub use crate::partition::aborted::Aborted;
 
 /// The first offset of each open transaction, by its producer id.
-pub(super) type Open = FxHashMap<i64, Offset>;
+pub(super) type OpenOffsets = FxHashMap<i64, Offset>;
 
 /// The state that a partition keeps from its first transaction on.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Transactions {
-    pub(super) open: Open,
+    pub(super) open: OpenOffsets,
     /// The open transactions, oldest first.
     by_age: BTreeSet<(Offset, i64)>,
     aborted: AbortedList,

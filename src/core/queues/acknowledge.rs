@@ -11,7 +11,7 @@ use std::ops::Range;
 use super::live::{Env, Live, Lock, Owner};
 use super::priority_level::LostLock;
 use super::ranges::size;
-use super::record::{Cause, GIVEN_BACK, RangeState};
+use super::record::{GIVEN_BACK, LetterCause, RangeState};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::model::time::Time;
@@ -28,13 +28,13 @@ pub type Acknowledgement = (Range<i64>, Verdict);
 
 /// The error code and message with which a request about a queue is refused. None of its
 /// acknowledgements for that partition has taken effect.
-pub type Refusal = (ErrorCode, &'static str);
+pub type QueueRefusal = (ErrorCode, &'static str);
 
-const fn invalid(why: &'static str) -> Refusal {
+const fn invalid(why: &'static str) -> QueueRefusal {
     (ErrorCode::INVALID_REQUEST, why)
 }
 
-const NOT_LOCKED: Refusal = (
+const NOT_LOCKED: QueueRefusal = (
     ErrorCode::INVALID_RECORD_STATE,
     "A record isn't locked for this member: it is finished, or its lock has run out. Renew locks, \
      or raise share.record.lock.duration.ms.",
@@ -57,7 +57,7 @@ pub struct AcknowledgementBatch<'a> {
 pub fn acknowledgements<'a>(
     batches: impl Iterator<Item = AcknowledgementBatch<'a>>,
     is_renewal: bool,
-) -> Result<Vec<Acknowledgement>, Refusal> {
+) -> Result<Vec<Acknowledgement>, QueueRefusal> {
     let (mut all, mut reached) = (Vec::<Acknowledgement>::new(), 0);
     for AcknowledgementBatch { first, last, types: numbers } in batches {
         if first < 0 || first > last || last == i64::MAX {
@@ -101,7 +101,7 @@ impl Live {
         member: u64,
         start: i64,
         all: &[Acknowledgement],
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, QueueRefusal> {
         let start = start.max(self.log_start);
         // A renewal before the start is refused, so that the consumer ends its job. The record is
         // finished or deleted, and the next record of its key may already be delivered.
@@ -177,7 +177,7 @@ impl Live {
             }
             Verdict::Reject => {
                 self.counts.rejected += count;
-                self.after_last(env, count, lock, Cause::Rejected)
+                self.after_last(env, count, lock, LetterCause::Rejected)
             }
             Verdict::Renew => {
                 let until = env.now.time.after_ms(env.rules.lock_ms);
@@ -200,7 +200,7 @@ impl Live {
     ) -> Option<RangeState> {
         let (rules, deliveries) = (&env.rules, lock.deliveries);
         if u32::from(deliveries) >= rules.deliveries_max {
-            return self.after_last(env, count, lock, Cause::DeliveredTooOften);
+            return self.after_last(env, count, lock, LetterCause::DeliveredTooOften);
         }
         let doubled = i64::from(rules.backoff_ms) << (deliveries - 1).min(31);
         let backoff = doubled.min(rules.backoff_max_ms.into());
@@ -214,7 +214,7 @@ impl Live {
         env: &Env<'_>,
         count: u64,
         lock: Lock,
-        cause: Cause,
+        cause: LetterCause,
     ) -> Option<RangeState> {
         self.counts.dead += if env.rules.has_letters { 0 } else { count };
         env.rules.has_letters.then_some(RangeState::Dying { deliveries: lock.deliveries, cause })

@@ -31,7 +31,7 @@ pub(super) struct Parked {
 
 /// A record's neighbours among the records with its key.
 #[derive(Debug)]
-struct Link {
+struct Neighbours {
     hash: u64,
     before: i64,
     behind: i64,
@@ -49,7 +49,7 @@ struct Chain {
 
 /// A key with a long backlog.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Backlog {
+pub struct KeyBacklog {
     pub records: u64,
     /// The offset of the key's first unfinished record, for which the others wait.
     pub first: i64,
@@ -67,7 +67,7 @@ pub(super) struct Chains {
     /// How many due records wait for an earlier record with their key.
     pub parked: u64,
     hasher: SipHasher13,
-    links: FxHashMap<i64, Link>,
+    links: FxHashMap<i64, Neighbours>,
     chains: FxHashMap<u64, Chain>,
     /// The number of records from which a key's backlog is reported.
     long: u64,
@@ -94,11 +94,11 @@ impl Chains {
             let name = &key[..key.len().min(NAME_BYTES_MAX)];
             self.names.insert(hash, name.escape_ascii().to_string());
         }
-        self.links.insert(offset, Link { hash, before, behind: NONE, parked: None });
+        self.links.insert(offset, Neighbours { hash, before, behind: NONE, parked: None });
         self.link(before).map(|link| link.behind = offset).is_some()
     }
 
-    fn link(&mut self, offset: i64) -> Option<&mut Link> {
+    fn link(&mut self, offset: i64) -> Option<&mut Neighbours> {
         if offset == NONE { None } else { self.links.get_mut(&offset) }
     }
 
@@ -146,7 +146,7 @@ impl Chains {
     }
 
     fn remove(&mut self, offset: i64) -> Option<Parked> {
-        let Link { hash, before, behind, .. } = self.links.remove(&offset)?;
+        let Neighbours { hash, before, behind, .. } = self.links.remove(&offset)?;
         let Entry::Occupied(mut entry) = self.chains.entry(hash) else {
             unreachable!("each link is in a chain")
         };
@@ -179,9 +179,9 @@ impl Chains {
     }
 
     /// The key with the most unfinished records, if they are enough to be reported.
-    pub fn longest(&self) -> Option<Backlog> {
+    pub fn longest(&self) -> Option<KeyBacklog> {
         let long = self.names.iter().map(|(hash, key)| (&self.chains[hash], key));
-        long.map(|(chain, key)| Backlog {
+        long.map(|(chain, key)| KeyBacklog {
             records: chain.records,
             first: chain.first,
             key: key.clone(),

@@ -12,7 +12,7 @@
 
 use std::ops::Range;
 
-use super::live::{Env, Kind, Live, Rules, Step};
+use super::live::{Env, Live, NextRead, QueueReadKind, Rules};
 use super::priority_level::PriorityLevel;
 use super::ranges::Ranges;
 use super::record::{DelayedRange, RangeState};
@@ -57,7 +57,7 @@ impl Selection {
 
 /// The records that were read and aren't due soon. They are only summed up, in a delayed range.
 #[derive(Clone, Copy)]
-struct Waiting {
+struct DelayedRecords {
     first: i64,
     /// When the earliest of the records is due.
     wake: i64,
@@ -81,7 +81,7 @@ struct Sieve<'a> {
     room: u64,
     /// Consecutive offsets with one due time, which aren't added to the priority level yet.
     run: Option<(Range<i64>, i64)>,
-    waiting: Option<Waiting>,
+    waiting: Option<DelayedRecords>,
     /// How many of the priority level's records were found so far, whether they are due or not.
     met: u32,
 }
@@ -92,17 +92,17 @@ impl Live {
     pub fn classify<'a>(
         &mut self,
         env: &Env<'_>,
-        step: &Step,
+        step: &NextRead,
         covered: Range<i64>,
         batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
     ) -> u64 {
-        if step.kind == Kind::Keys {
+        if step.kind == QueueReadKind::Keys {
             return self.levels[step.level].read_keys(covered, batches);
         }
         let highest_level = self.levels.len() - 1;
         let (level, now) = (&mut self.levels[step.level], env.now.wallclock.0);
         let soon = now.saturating_add(HORIZON_MS);
-        let is_wake = step.kind == Kind::Wake;
+        let is_wake = step.kind == QueueReadKind::Wake;
         let start = if is_wake { step.offsets.start } else { level.next };
         // The delayed range that this call replaces or extends.
         let old = if is_wake {
@@ -190,7 +190,7 @@ impl Sieve<'_> {
         let Some(due) = self.selection.due_if_selected(record) else { return };
         self.met += 1;
         if due > self.horizon {
-            let first = Waiting { first: record.offset, wake: due, count: 0 };
+            let first = DelayedRecords { first: record.offset, wake: due, count: 0 };
             let waiting = self.waiting.get_or_insert(first);
             waiting.wake = waiting.wake.min(due);
             waiting.count += 1;
@@ -229,7 +229,7 @@ impl Sieve<'_> {
         let (end, floor, level) = (self.offsets.end, self.horizon, self.level);
         let size = DELAYED_RANGE_SIZES * level.delayed_ranges.len() / self.bounds.delayed_ranges;
         let bytes_max = self.bounds.delayed_range_bytes << size.min(DELAYED_RANGE_SIZES - 1);
-        let mut new = self.waiting.map(|Waiting { first, wake, count }| {
+        let mut new = self.waiting.map(|DelayedRecords { first, wake, count }| {
             (first, DelayedRange { end, floor, wake, count, bytes })
         });
         match old {

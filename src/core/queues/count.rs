@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::chains::Backlog;
+use super::chains::KeyBacklog;
 use super::classify::{Selection, each_record};
 use super::live::{Env, Live};
 use super::priority_level::{Bound, PriorityLevel};
@@ -24,7 +24,7 @@ const RECOUNTS_MAX: usize = 16;
 /// The counts of a queue's records from some offset up to `end`, for records that the queue doesn't
 /// track one by one. Times are in milliseconds since 1970.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Tally {
+pub(super) struct RecordTally {
     end: i64,
     ready: u64,
     waiting: u64,
@@ -39,10 +39,10 @@ pub(super) struct Tally {
 /// the first offset that it covers.
 #[derive(Debug, Default)]
 pub(super) struct Tallies {
-    pub of_delayed_ranges: BTreeMap<i64, Tally>,
+    pub of_delayed_ranges: BTreeMap<i64, RecordTally>,
     /// The counts of the records that the queue hasn't read yet. They follow each other without
     /// gaps, from the priority level's `next` on.
-    unseen: BTreeMap<i64, Tally>,
+    unseen: BTreeMap<i64, RecordTally>,
     front: Option<FrontRecord>,
     rules: CountingRules,
 }
@@ -89,7 +89,7 @@ enum Subject {
 
 /// A read of a queue's records in order to count them.
 #[derive(Clone, Debug)]
-pub struct Count {
+pub struct CountingRead {
     pub offsets: Range<i64>,
     pub bytes_max: Option<usize>,
     number: u64,
@@ -97,16 +97,16 @@ pub struct Count {
     subject: Subject,
 }
 
-impl Tally {
-    const EMPTY: Tally =
-        Tally { end: 0, ready: 0, waiting: 0, since: i64::MAX, wake: i64::MAX, bytes: 0 };
+impl RecordTally {
+    const EMPTY: RecordTally =
+        RecordTally { end: 0, ready: 0, waiting: 0, since: i64::MAX, wake: i64::MAX, bytes: 0 };
 
     /// A tally of `waiting` records, the first of which is due at `wake`.
-    fn of(waiting: u64, wake: i64) -> Tally {
-        Tally { waiting, wake, ..Tally::EMPTY }
+    fn of(waiting: u64, wake: i64) -> RecordTally {
+        RecordTally { waiting, wake, ..RecordTally::EMPTY }
     }
 
-    fn add(&mut self, other: Tally) {
+    fn add(&mut self, other: RecordTally) {
         self.ready += other.ready;
         self.waiting += other.waiting;
         self.since = self.since.min(other.since);
@@ -117,12 +117,12 @@ impl Tally {
 
     /// The tally as of `now`. Once the earliest due time has passed, at least one more record is
     /// ready.
-    fn at(self, now: i64) -> Tally {
+    fn at(self, now: i64) -> RecordTally {
         if self.wake > now || self.waiting == 0 {
             return self;
         }
         let (ready, waiting) = (self.ready + 1, self.waiting - 1);
-        Tally { ready, waiting, since: self.since.min(self.wake), wake: i64::MAX, ..self }
+        RecordTally { ready, waiting, since: self.since.min(self.wake), wake: i64::MAX, ..self }
     }
 }
 
@@ -141,21 +141,21 @@ impl PriorityLevel {
 
     /// The counts of all records that the priority level doesn't list one by one: those in delayed
     /// ranges, and the unread ones that were counted.
-    fn unlisted(&self, now: i64) -> Tally {
-        let mut sum = Tally::of(self.stretched, i64::MAX);
+    fn unlisted(&self, now: i64) -> RecordTally {
+        let mut sum = RecordTally::of(self.stretched, i64::MAX);
         for (start, delayed_range) in self.due_delayed_ranges(now) {
             let counted = self.tallies.of_delayed_ranges.get(&start).copied();
             sum.waiting -= u64::from(delayed_range.count);
             sum.add(
                 counted
-                    .unwrap_or(Tally::of(delayed_range.count.into(), delayed_range.wake))
+                    .unwrap_or(RecordTally::of(delayed_range.count.into(), delayed_range.wake))
                     .at(now),
             );
         }
         for tally in self.tallies.unseen.values().filter(|tally| tally.end > self.next) {
             let (tally, left) = (tally.at(now), size(&(self.next..tally.end)));
             let waiting = tally.waiting.min(left);
-            sum.add(Tally { waiting, ready: tally.ready.min(left - waiting), ..tally });
+            sum.add(RecordTally { waiting, ready: tally.ready.min(left - waiting), ..tally });
         }
         sum
     }
@@ -192,7 +192,7 @@ impl PriorityLevel {
     /// Stores the result of counting a range of a queue's records. Returns `None` and drops the
     /// result if consumers have changed those records during the read, or if too many results are
     /// stored.
-    fn keep(&mut self, env: &Env<'_>, count: &Count, tally: Tally) -> Option<()> {
+    fn keep(&mut self, env: &Env<'_>, count: &CountingRead, tally: RecordTally) -> Option<()> {
         let (start, is_next) = (count.offsets.start, count.offsets.start == self.uncounted());
         let Tallies { of_delayed_ranges, unseen, front, .. } = &mut self.tallies;
         match count.subject {
@@ -275,7 +275,7 @@ impl Live {
 
     /// In an ordered queue, the key with the most unfinished records, if they are enough to be
     /// reported.
-    pub fn longest_backlog(&self) -> Option<Backlog> {
+    pub fn longest_backlog(&self) -> Option<KeyBacklog> {
         self.levels.iter().filter_map(|level| level.chains.as_ref()?.longest()).max()
     }
 
@@ -286,7 +286,7 @@ impl Live {
     }
 
     /// The reads that are needed to bring the queue's counts up to date.
-    pub fn survey(&mut self, env: &Env<'_>) -> Vec<Count> {
+    pub fn survey(&mut self, env: &Env<'_>) -> Vec<CountingRead> {
         let (now, number, mut all) = (env.now.wallclock.0, self.number, Vec::new());
         let needs_tallies = self.needs_tallies(env);
         for (at, level) in self.levels.iter_mut().enumerate() {
@@ -303,7 +303,7 @@ impl Live {
             }
             level.tallies.unseen.retain(|_, tally| tally.end > level.next);
             let mut add = |subject, offsets, bytes_max| {
-                all.push(Count { offsets, bytes_max, number, level: at, subject });
+                all.push(CountingRead { offsets, bytes_max, number, level: at, subject });
             };
             match (level.front(env), &mut level.tallies.front) {
                 (Some(front), Some(known)) if front == known.offset => known.seen_at = now,
@@ -329,12 +329,12 @@ impl Live {
     pub fn count<'a>(
         &mut self,
         env: &Env<'_>,
-        count: Count,
+        count: CountingRead,
         end: i64,
         batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
-    ) -> (usize, Option<Count>) {
+    ) -> (usize, Option<CountingRead>) {
         let (now, rules, highest) = (env.now.wallclock.0, &env.rules, self.levels.len() - 1);
-        let mut tally = Tally { end: end.min(count.offsets.end), ..Tally::EMPTY };
+        let mut tally = RecordTally { end: end.min(count.offsets.end), ..RecordTally::EMPTY };
         if count.number != self.number || count.level > highest || tally.end <= count.offsets.start
         {
             return (0, None);
@@ -367,7 +367,7 @@ impl Live {
                     met += 1;
                     self.has_met_due_times |= due > now;
                     if rules.passes(record) {
-                        tally.add(Tally::of(1, due.max(grown)).at(now));
+                        tally.add(RecordTally::of(1, due.max(grown)).at(now));
                     }
                 }
             });
@@ -377,7 +377,7 @@ impl Live {
         if is_kept && floor.is_some() {
             self.counts.lost += self.levels[count.level].recount(count.offsets.clone(), met);
         }
-        let rest = Count { offsets: tally.end..count.offsets.end, ..count };
+        let rest = CountingRead { offsets: tally.end..count.offsets.end, ..count };
         let goes_on = is_kept && rest.subject == Subject::Uncounted && !rest.offsets.is_empty();
         (tally.bytes, goes_on.then_some(rest))
     }

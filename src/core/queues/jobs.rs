@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::acknowledge::Refusal;
+use super::acknowledge::QueueRefusal;
 use super::live::{Env, Live};
-use super::record::{Cause, RangeState};
+use super::record::{LetterCause, RangeState};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::job_fields::{JobRange, JobState, RANGES_MAX};
 
@@ -70,7 +70,7 @@ impl Live {
                 }
             }
             for (offsets, why) in level.dying.within(wanted.clone()).take(enough) {
-                let is_rejected = why.cause == Cause::Rejected;
+                let is_rejected = why.cause == LetterCause::Rejected;
                 first.offer(offsets, why.deliveries, JobState::Dying { is_rejected });
             }
             for (offsets, deliveries, due) in level.later() {
@@ -94,7 +94,7 @@ impl Live {
     /// # Errors
     /// If the queue has priorities or an order by key, since it would then have to read the earlier
     /// records to classify them. Also if it already has too many gaps.
-    pub fn finish_sent(&mut self, env: &Env<'_>, all: &[Range<i64>]) -> Result<(), Refusal> {
+    pub fn finish_sent(&mut self, env: &Env<'_>, all: &[Range<i64>]) -> Result<(), QueueRefusal> {
         let level = match &mut self.levels[..] {
             [level] if level.chains.is_none() => level,
             _ => {

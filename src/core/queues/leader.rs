@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::letters::Letters;
 use super::live::{Env, Live, Owner};
-use super::members::Members;
-use super::record::{QueueId, Record};
-use super::store::{Queue, Store};
-use crate::replicated::{Batch, Caller, Outbox, Then};
+use super::members::ShareMembers;
+use super::record::{QueueId, QueueRecord};
+use super::store::{Queue, QueueStore};
+use crate::replicated::{Batch, Caller, FollowUp, Outbox};
 use hutong_protocol::limits::{ENTRY_BYTES_TARGET, QUEUES_MAX, QueueBounds};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::Time;
@@ -32,9 +32,9 @@ const RUN_BYTES: usize = 40;
 
 /// The state of all queues at a Raft group's leader. It lives for one term.
 #[derive(Debug)]
-pub struct Leader {
+pub struct QueueLeader {
     /// The members of the share groups that this Raft group coordinates.
-    pub members: Members,
+    pub members: ShareMembers,
     pub bounds: QueueBounds,
     /// How many records of all queues wait for others with their keys.
     pub parked: u64,
@@ -55,10 +55,14 @@ pub struct Leader {
     arrived: BTreeMap<PartitionKey, Time>,
 }
 
-impl Leader {
+impl QueueLeader {
     /// A leader that begins with the committed state of the queues.
-    pub(crate) fn recover(store: &Store, members: Members, bounds: QueueBounds) -> Leader {
-        Leader {
+    pub(crate) fn recover(
+        store: &QueueStore,
+        members: ShareMembers,
+        bounds: QueueBounds,
+    ) -> QueueLeader {
+        QueueLeader {
             members,
             bounds,
             parked: 0,
@@ -74,7 +78,7 @@ impl Leader {
 
     /// Takes over the queues of a partition that has moved here. Locked records stay reserved for
     /// their consumers for `HOLD_MS`, as after a change of leader.
-    pub(crate) fn on_arrived(&mut self, store: &Store, partition: PartitionKey, now: Time) {
+    pub(crate) fn on_arrived(&mut self, store: &QueueStore, partition: PartitionKey, now: Time) {
         self.arrived.retain(|_, at| now < at.after_ms(HOLD_MS));
         self.arrived.insert(partition, now);
         let ids = store.ids_of(partition);
@@ -113,9 +117,9 @@ impl Leader {
             .flat_map(|(_, id)| self.queues[id].locks.iter().map(|(_, lock)| lock.owner))
     }
 
-    /// The catalog version that last began or reset a queue (see [`Record::Begin`]). `None` if the
-    /// queue hasn't begun.
-    pub(crate) fn number(&self, store: &Store, id: QueueId) -> Option<u64> {
+    /// The catalog version that last began or reset a queue (see [`QueueRecord::Begin`]). `None` if
+    /// the queue hasn't begun.
+    pub(crate) fn number(&self, store: &QueueStore, id: QueueId) -> Option<u64> {
         self.live(id).map(|live| live.number).or_else(|| Some(store.get(id)?.number))
     }
 
@@ -123,19 +127,19 @@ impl Leader {
     /// has too many queues.
     pub(crate) fn begin(
         &mut self,
-        store: &Store,
+        store: &QueueStore,
         id: QueueId,
         number: u64,
         levels: u8,
         offset: i64,
     ) -> bool {
-        let record = Record::Begin { id, number, levels, offset };
+        let record = QueueRecord::Begin { id, number, levels, offset };
         self.replace(store, id, &Queue::new(number, levels, offset), |out| record.encode(out))
     }
 
     /// Replaces a queue by one that a mirror has sent. Returns false if the Raft group has no room
     /// for it.
-    pub(crate) fn import(&mut self, store: &Store, id: QueueId, queue: &Queue) -> bool {
+    pub(crate) fn import(&mut self, store: &QueueStore, id: QueueId, queue: &Queue) -> bool {
         let (all, old, new) = (store.places(), store.places_of(id), queue.places());
         // The Raft group's limit on offset ranges and delayed ranges only has to hold without this
         // queue. So the last queue that is imported may exceed it, as a delivery may.
@@ -147,7 +151,7 @@ impl Leader {
 
     fn replace(
         &mut self,
-        store: &Store,
+        store: &QueueStore,
         id: QueueId,
         queue: &Queue,
         record: impl FnOnce(&mut Vec<u8>),
@@ -172,7 +176,7 @@ impl Leader {
     /// Deletes a queue whose subscription has ended.
     pub(crate) fn delete(&mut self, id: QueueId) {
         self.forget(id);
-        Record::Drop(id).encode(&mut self.outbox.batch().records);
+        QueueRecord::Drop(id).encode(&mut self.outbox.batch().records);
         self.append_at = Time(0);
     }
 
@@ -194,7 +198,7 @@ impl Leader {
     /// that it makes go into the same entry. Returns `None` if the queue hasn't begun.
     pub(crate) fn with<T>(
         &mut self,
-        store: &Store,
+        store: &QueueStore,
         id: QueueId,
         env: &Env<'_>,
         work: impl FnOnce(&mut Live) -> (T, Option<Letters>),
@@ -224,7 +228,7 @@ impl Leader {
             self.dying.insert(id);
         }
         let batch = self.outbox.batch();
-        Record::Change(id, edits).encode(&mut batch.records);
+        QueueRecord::Change(id, edits).encode(&mut batch.records);
         let is_urgent = letters.is_some() || batch.records.len() >= ENTRY_BYTES_TARGET;
         if let Some(letters) = letters {
             batch.partition_bytes += RUN_BYTES + letters.batch.len();
@@ -238,7 +242,7 @@ impl Leader {
 
     /// Answers a caller once all journal records that were made so far are applied.
     pub(crate) fn confirm(&mut self, caller: Caller) {
-        self.outbox.then(Then::Answer(caller, ()));
+        self.outbox.then(FollowUp::Answer(caller, ()));
         self.append_at = Time(0);
     }
 
@@ -292,7 +296,7 @@ impl Leader {
         }
     }
 
-    /// Postpones a queue's dead letters until [`Leader::unblock`] is called.
+    /// Postpones a queue's dead letters until [`QueueLeader::unblock`] is called.
     pub(crate) fn block(&mut self, id: QueueId) {
         self.dying.remove(&id);
         // A queue without waiting dead letters isn't blocked, because its next ones must not be

@@ -4,12 +4,12 @@
 use std::ops::Range;
 
 use super::live::Live;
-use super::priority_level::Failure;
+use super::priority_level::DeliveryFailure;
 use super::ranges::size;
-use super::record::Cause;
+use super::record::LetterCause;
 use hutong_protocol::kafka::queue_headers::{LETTER_COPY, LETTER_PREFIX, LETTER_SOURCE};
 use hutong_protocol::kafka::record_batch::{
-    BatchHeader, CODEC_NONE, CODEC_ZSTD, NewHeader, NewRecord, Producer, build_full_batch,
+    BatchHeader, BatchProducer, CODEC_NONE, CODEC_ZSTD, NewHeader, NewRecord, build_full_batch,
 };
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
 use hutong_protocol::limits::{ENTRY_BYTES_TARGET, PRODUCE_DECOMPRESSED_BYTES_MAX};
@@ -27,7 +27,7 @@ pub struct Letters {
 
 /// Where the records of dead letters come from.
 #[derive(Clone, Copy, Debug)]
-pub struct Origin<'a> {
+pub struct LetterSource<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub group: &'a str,
@@ -38,7 +38,7 @@ pub struct Origin<'a> {
 /// A dead letter that is being built.
 struct Letter {
     offset: i64,
-    why: Failure,
+    why: DeliveryFailure,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
     headers: Vec<NewHeader>,
@@ -67,7 +67,7 @@ impl Live {
     /// unless no codec gets the letter into a batch of `bytes_max`.
     pub fn write_letters<'a>(
         &mut self,
-        origin: Origin<'_>,
+        origin: LetterSource<'_>,
         covered: Range<i64>,
         batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
         now_ms: i64,
@@ -113,7 +113,7 @@ fn batch_of(letters: &[Letter], now_ms: i64, codec: u8) -> Option<Vec<u8>> {
         let (key, value) = (key.as_deref(), value.as_deref());
         (NewRecord { key, value, timestamp_delta_ms: 0 }, &headers[..])
     });
-    build_full_batch(records, now_ms, Producer::NONE, codec).ok()
+    build_full_batch(records, now_ms, BatchProducer::NONE, codec).ok()
 }
 
 /// Copies the records of a batch into their dead letters, and adds their size to `bytes`. Letters
@@ -144,12 +144,12 @@ fn bytes_of(record: &Record<'_>) -> usize {
 }
 
 impl Letter {
-    fn new(origin: Origin<'_>, offset: i64, why: Failure) -> Letter {
-        let Failure { deliveries, cause } = why;
+    fn new(origin: LetterSource<'_>, offset: i64, why: DeliveryFailure) -> Letter {
+        let DeliveryFailure { deliveries, cause } = why;
         // The messages are the same as Kafka's, because applications compare them.
         let message = match cause {
-            Cause::Rejected => "Offset rejected by client.",
-            Cause::DeliveredTooOften => "Offset delivery count exceeded the threshold.",
+            LetterCause::Rejected => "Offset rejected by client.",
+            LetterCause::DeliveredTooOften => "Offset delivery count exceeded the threshold.",
         };
         let headers = [
             ("topic", origin.topic.to_owned()),

@@ -90,7 +90,7 @@ impl Want {
 
 /// The purpose for which a queue's records are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum QueueReadKind {
     /// To deliver records again that have failed before.
     Again,
     /// To deliver records for their final attempt.
@@ -107,21 +107,21 @@ pub enum Kind {
     Keys,
 }
 
-impl Kind {
+impl QueueReadKind {
     /// Whether the records go to a consumer.
     pub fn delivers(self) -> bool {
-        !matches!(self, Kind::Classify | Kind::Wake | Kind::Keys)
+        !matches!(self, QueueReadKind::Classify | QueueReadKind::Wake | QueueReadKind::Keys)
     }
 }
 
 /// The next read for a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct NextRead {
     /// The catalog version that had last begun or reset the queue when the read was planned. If it
     /// differs after the read, the queue was reset meanwhile.
     pub number: u64,
     pub level: usize,
-    pub kind: Kind,
+    pub kind: QueueReadKind,
     pub offsets: Range<i64>,
     /// How many records may be acquired.
     pub records: usize,
@@ -347,7 +347,7 @@ impl Live {
     }
 
     /// The next read for a fetch. `None` if the queue has nothing more for that fetch.
-    pub fn step(&mut self, env: &Env<'_>, want: &Want) -> Option<Step> {
+    pub fn step(&mut self, env: &Env<'_>, want: &Want) -> Option<NextRead> {
         let records = want.records.min(self.free_locks(env));
         if records == 0 {
             return None;
@@ -358,7 +358,7 @@ impl Live {
             level.promote(env.now.wallclock.0);
             let Turn { kind, offsets, records } = next_turn(level, env, want, classifies, records)?;
             let is_wide = level.skipped > records as u64;
-            Some(Step { number: self.number, level: at, kind, offsets, records, is_wide })
+            Some(NextRead { number: self.number, level: at, kind, offsets, records, is_wide })
         })
     }
 
@@ -368,18 +368,18 @@ impl Live {
 
     /// Whether the result of a read still applies, because the queue was neither reset nor made an
     /// ordered one since `step` was planned.
-    pub fn knows(&self, step: &Step) -> bool {
+    pub fn knows(&self, step: &NextRead) -> bool {
         // The queue may have been switched to order by key during the read.
         let fits = |chains: &Chains| match step.kind {
-            Kind::New => false,
-            kind => kind == Kind::Keys || chains.unread.count() == 0,
+            QueueReadKind::New => false,
+            kind => kind == QueueReadKind::Keys || chains.unread.count() == 0,
         };
         step.number == self.number && self.levels[step.level].chains.as_deref().is_none_or(fits)
     }
 
     /// Notes that the batch at an offset is newer than the queue's delay allows, and so can't be
     /// delivered yet.
-    pub fn hold(&mut self, step: &Step, offset: i64, timestamp: i64) {
+    pub fn hold(&mut self, step: &NextRead, offset: i64, timestamp: i64) {
         let level = &mut self.levels[step.level];
         if level.next >= offset {
             level.young = Some(timestamp);
@@ -387,7 +387,7 @@ impl Live {
     }
 
     /// How many of these offsets the planned read `step` could still deliver.
-    pub fn available(&mut self, step: &Step, offsets: Range<i64>) -> usize {
+    pub fn available(&mut self, step: &NextRead, offsets: Range<i64>) -> usize {
         let level = &mut self.levels[step.level];
         (match level.source(step.kind) {
             Some(ready) => ready.within(offsets).map(|(part, _)| size(&part)).sum(),
@@ -397,12 +397,12 @@ impl Live {
 
     /// Finishes those of these offsets that `step` could deliver. The caller has found that they
     /// have no record for the share group.
-    pub fn skip(&mut self, step: &Step, offsets: Range<i64>) {
+    pub fn skip(&mut self, step: &NextRead, offsets: Range<i64>) {
         let level = &mut self.levels[step.level];
         if offsets.is_empty() {
             return;
         }
-        if step.kind == Kind::New && offsets.contains(&level.next) {
+        if step.kind == QueueReadKind::New && offsets.contains(&level.next) {
             level.skipped += size(&(level.next..offsets.end));
             level.pass(offsets.end);
         }
@@ -427,7 +427,7 @@ impl Live {
         env: &Env<'_>,
         owner: Owner,
         want: &mut Want,
-        step: &mut Step,
+        step: &mut NextRead,
         offsets: Range<i64>,
         acquired: &mut Vec<Acquired>,
     ) -> bool {
@@ -443,7 +443,7 @@ impl Live {
             if room == 0 {
                 return false;
             }
-            let is_alone = step.kind == Kind::Last;
+            let is_alone = step.kind == QueueReadKind::Last;
             if is_alone && !want.is_alone {
                 level.retries.on_last_fetch(level.now);
                 want.records = want.records.min(level.retries.portion());
@@ -454,7 +454,7 @@ impl Live {
                 Some(ready) => ready.remove(taken.clone()),
                 None => level.pass(taken.end),
             }
-            if step.kind == Kind::Again {
+            if step.kind == QueueReadKind::Again {
                 level.retries.round.start = taken.end;
             }
             let deliveries = before.saturating_add(1).min(i16::MAX as u16);
@@ -484,7 +484,7 @@ impl Live {
 
 /// The next read in one priority level.
 struct Turn {
-    kind: Kind,
+    kind: QueueReadKind,
     offsets: Range<i64>,
     /// How many records may be acquired from the read.
     records: usize,
@@ -503,7 +503,7 @@ fn next_turn(
     if let Some(chains) = &level.chains
         && let Some(offsets) = chains.unread.near(ALL, u64::MAX)
     {
-        return Some(Turn { kind: Kind::Keys, offsets, records: 0 });
+        return Some(Turn { kind: QueueReadKind::Keys, offsets, records: 0 });
     }
     let skipped = if level.skipped > records as u64 { level.skipped } else { 0 };
     let reach = |records: usize| records as u64 + skipped;
@@ -511,22 +511,28 @@ fn next_turn(
     if want.is_alone || !want.has_records {
         let records = records.min(level.retries.portion());
         let offsets = level.retries.last.near(ALL, reach(records));
-        last = offsets.map(|offsets| Turn { kind: Kind::Last, offsets, records });
+        last = offsets.map(|offsets| Turn { kind: QueueReadKind::Last, offsets, records });
     }
     if want.is_alone || (last.is_some() && !level.has_given_last) {
         return last;
     }
     let fresh = level.fresh.near(ALL, reach(records));
-    let fresh = fresh.map(|offsets| Turn { kind: Kind::Fresh, offsets, records });
+    let fresh = fresh.map(|offsets| Turn { kind: QueueReadKind::Fresh, offsets, records });
     let new = fresh.or_else(|| {
         Some(match level.next_unlisted(env).ok()?? {
-            Unlisted::DelayedRange(offsets) => Turn { kind: Kind::Wake, offsets, records: 0 },
+            Unlisted::DelayedRange(offsets) => {
+                Turn { kind: QueueReadKind::Wake, offsets, records: 0 }
+            }
             Unlisted::Unseen(offsets) if classifies => {
-                Turn { kind: Kind::Classify, offsets, records: 0 }
+                Turn { kind: QueueReadKind::Classify, offsets, records: 0 }
             }
             Unlisted::Unseen(offsets) => {
                 let count = size(&offsets).min(reach(records)) as i64;
-                Turn { kind: Kind::New, offsets: offsets.start..offsets.start + count, records }
+                Turn {
+                    kind: QueueReadKind::New,
+                    offsets: offsets.start..offsets.start + count,
+                    records,
+                }
             }
         })
     });
@@ -536,5 +542,8 @@ fn next_turn(
         Some(_) => want.retries.min(records),
     };
     let again = level.retries.next(reach(retries), level.now);
-    again.map(|offsets| Turn { kind: Kind::Again, offsets, records: retries }).or(new).or(last)
+    again
+        .map(|offsets| Turn { kind: QueueReadKind::Again, offsets, records: retries })
+        .or(new)
+        .or(last)
 }

@@ -38,7 +38,7 @@ impl Portion {
 
 /// A member of a share group.
 #[derive(Debug, Default)]
-pub struct Member {
+pub struct ShareMember {
     pub epoch: i32,
     pub rack: Option<String>,
     pub client_id: String,
@@ -59,7 +59,7 @@ pub struct Member {
 pub struct Group {
     /// The share group's epoch, which rises whenever a member's assignment changes.
     pub epoch: i32,
-    pub members: BTreeMap<String, Member>,
+    pub members: BTreeMap<String, ShareMember>,
     /// For each topic, the numbers of the members that read it, in ascending order.
     readers: BTreeMap<String, Vec<u64>>,
 }
@@ -86,7 +86,7 @@ pub struct CoordinatorStart {
 
 /// The members of all share groups of one coordinator.
 #[derive(Debug)]
-pub struct Members {
+pub struct ShareMembers {
     /// When the coordinator began. A share group that is older may have members that the
     /// coordinator hasn't heard of yet.
     pub since: CoordinatorStart,
@@ -97,9 +97,15 @@ pub struct Members {
     next_expiry: Time,
 }
 
-impl Members {
-    pub(crate) fn new(since: CoordinatorStart) -> Members {
-        Members { since, groups: BTreeMap::new(), joined: 0, size: 0, next_expiry: Time::NEVER }
+impl ShareMembers {
+    pub(crate) fn new(since: CoordinatorStart) -> ShareMembers {
+        ShareMembers {
+            since,
+            groups: BTreeMap::new(),
+            joined: 0,
+            size: 0,
+            next_expiry: Time::NEVER,
+        }
     }
 
     /// A share group, if it has members.
@@ -122,13 +128,13 @@ impl Members {
         &mut self,
         beat: Heartbeat<'_>,
         mut find: impl FnMut(&str) -> Option<(TopicId, usize)>,
-    ) -> Result<(&mut Member, bool), (ErrorCode, &'static str)> {
+    ) -> Result<(&mut ShareMember, bool), (ErrorCode, &'static str)> {
         self.check(&beat)?;
         let group = self.groups.entry(beat.group.to_owned()).or_default();
         let member = group.members.entry(beat.member.to_owned()).or_insert_with(|| {
             self.joined += 1;
             self.size += 1;
-            Member { number: self.joined, ..Member::default() }
+            ShareMember { number: self.joined, ..ShareMember::default() }
         });
         let mut is_told = beat.topics.is_some() || beat.epoch != member.epoch;
         if let Some(topics) = beat.topics.filter(|topics| *topics != member.topics) {
@@ -225,7 +231,7 @@ impl Members {
     }
 }
 
-fn stop_reading(readers: &mut BTreeMap<String, Vec<u64>>, member: &Member) {
+fn stop_reading(readers: &mut BTreeMap<String, Vec<u64>>, member: &ShareMember) {
     for topic in &member.topics {
         let of_topic = readers.get_mut(topic).expect("the member reads it");
         of_topic.remove(of_topic.partition_point(|reader| *reader < member.number));

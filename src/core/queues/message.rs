@@ -11,7 +11,7 @@ pub const QUEUES_PER_MESSAGE: usize = 10_000;
 
 /// A queue as the coordinator's catalog has it, which may be ahead of the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct AskedQueue {
     pub id: QueueId,
     /// The start offset that an administrator has set for the queue, as the pair of that change's
     /// catalog version and the offset.
@@ -19,23 +19,23 @@ pub struct Asked {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Message {
+pub enum QueueMessage {
     /// Asks for the state of these queues. The answer goes to the leader of the Raft group `from`.
-    Question { from: RaftGroupId, request: u64, queues: Vec<Asked> },
+    Question { from: RaftGroupId, request: u64, queues: Vec<AskedQueue> },
     /// The state of each queue that was asked about, or `None` for a queue that hasn't begun.
     Answer { request: u64, queues: Vec<(QueueId, Option<QueueState>)> },
 }
 
-impl Message {
+impl QueueMessage {
     /// The message's bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
-            Message::Question { from, request, queues } => {
+            QueueMessage::Question { from, request, queues } => {
                 out.push(1);
                 out.extend(request.to_le_bytes());
                 out.extend(from.0.to_le_bytes());
-                put_list(&mut out, queues, |out, Asked { id, altered }| {
+                put_list(&mut out, queues, |out, AskedQueue { id, altered }| {
                     id.encode(out);
                     put_option(out, *altered, |out, (number, offset)| {
                         out.extend(number.to_le_bytes());
@@ -43,7 +43,7 @@ impl Message {
                     });
                 });
             }
-            Message::Answer { request, queues } => {
+            QueueMessage::Answer { request, queues } => {
                 // The longer encoding, with `QueueState::held`, is only used if a queue has such
                 // records. Queues only report them once all nodes can read that encoding.
                 let mut states = queues.iter().filter_map(|(_, state)| state.as_ref());
@@ -63,24 +63,30 @@ impl Message {
     ///
     /// # Errors
     /// The bytes are cut short, too long, or of an unknown kind.
-    pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
+    pub fn decode(bytes: &[u8]) -> Result<QueueMessage, DecodeError> {
         let asked = |reader: &mut Reader<'_>| {
             let id = QueueId::decode(reader)?;
-            Ok(Asked { id, altered: reader.option(|reader| Ok((reader.u64()?, reader.i64()?)))? })
+            Ok(AskedQueue {
+                id,
+                altered: reader.option(|reader| Ok((reader.u64()?, reader.i64()?)))?,
+            })
         };
         let reader = &mut Reader::new(bytes);
         let message = match (reader.u8()?, reader.u64()?) {
             (1, request) => {
                 let from = RaftGroupId(reader.u32()?);
                 let queues = read_list(reader, QUEUES_PER_MESSAGE, asked)?;
-                Message::Question { from, request, queues }
+                QueueMessage::Question { from, request, queues }
             }
             (tag @ (3 | 4), request) => {
                 let told = |reader: &mut Reader<'_>| {
                     let id = QueueId::decode(reader)?;
                     Ok((id, reader.option(|reader| QueueState::decode(reader, tag == 4))?))
                 };
-                Message::Answer { request, queues: read_list(reader, QUEUES_PER_MESSAGE, told)? }
+                QueueMessage::Answer {
+                    request,
+                    queues: read_list(reader, QUEUES_PER_MESSAGE, told)?,
+                }
             }
             (tag, _) => return Err(DecodeError::UnknownTag { what: "message about queues", tag }),
         };

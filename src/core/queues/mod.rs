@@ -41,13 +41,13 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use acknowledge::{Acknowledgement, AcknowledgementBatch, Refusal, acknowledgements};
-pub use chains::Backlog;
-pub use count::Count;
+pub use acknowledge::{Acknowledgement, AcknowledgementBatch, QueueRefusal, acknowledgements};
+pub use chains::KeyBacklog;
+pub use count::CountingRead;
 pub use jobs::FirstRanges;
-pub use leader::Leader;
-pub use letters::{Letters, Origin};
-pub use live::{Counts, Env, Kind, Live, Oldest, Owner, Rules, Step, Want};
+pub use leader::QueueLeader;
+pub use letters::{LetterSource, Letters};
+pub use live::{Counts, Env, Live, NextRead, Oldest, Owner, QueueReadKind, Rules, Want};
 pub use priority_level::Bound;
-pub use record::{Copied, Edit, QueueId, Record};
-pub use store::{Footprint, Queue, Store};
+pub use record::{Edit, ImportedState, QueueId, QueueRecord};
+pub use store::{Footprint, Queue, QueueStore};

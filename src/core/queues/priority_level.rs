@@ -7,9 +7,9 @@ use std::ops::Range;
 
 use super::chains::{Chains, Parked};
 use super::count::Tallies;
-use super::live::{Env, Kind};
+use super::live::{Env, QueueReadKind};
 use super::ranges::{Ranges, size};
-use super::record::{Cause, DelayedRange, Edit, GIVEN_BACK, RangeState};
+use super::record::{DelayedRange, Edit, GIVEN_BACK, LetterCause, RangeState};
 use super::retries::Retries;
 use super::store::{Footprint, StoredLevel};
 
@@ -52,9 +52,9 @@ struct Delayed {
 
 /// The number of deliveries and the cause of failure of records that wait for their dead letters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Failure {
+pub(super) struct DeliveryFailure {
     pub deliveries: u16,
-    pub cause: Cause,
+    pub cause: LetterCause,
 }
 
 /// Offsets whose records the priority level doesn't list one by one.
@@ -78,7 +78,7 @@ pub(super) struct PriorityLevel {
     later: BTreeMap<DueKey, Delayed>,
     later_offsets: u64,
     /// The records that wait for their dead letters.
-    pub dying: Ranges<Failure>,
+    pub dying: Ranges<DeliveryFailure>,
     pub delayed_ranges: BTreeMap<i64, DelayedRange>,
     /// When each delayed range must be read again, and where it begins.
     wakes: BTreeSet<DueKey>,
@@ -142,7 +142,7 @@ impl PriorityLevel {
             }
             Some(RangeState::Open { deliveries, due }) => self.put_later(offsets, deliveries, due),
             Some(RangeState::Dying { deliveries, cause }) => {
-                self.dying.put(offsets, Failure { deliveries, cause })
+                self.dying.put(offsets, DeliveryFailure { deliveries, cause })
             }
             None => {}
         }
@@ -208,11 +208,11 @@ impl PriorityLevel {
 
     /// The due records from which a read of this kind delivers. `None` if the read is for another
     /// purpose, or for records that the priority level doesn't track one by one.
-    pub fn source(&mut self, kind: Kind) -> Option<&mut Ranges<u16>> {
+    pub fn source(&mut self, kind: QueueReadKind) -> Option<&mut Ranges<u16>> {
         match kind {
-            Kind::Again => Some(&mut self.retries.again),
-            Kind::Last => Some(&mut self.retries.last),
-            Kind::Fresh => Some(&mut self.fresh),
+            QueueReadKind::Again => Some(&mut self.retries.again),
+            QueueReadKind::Last => Some(&mut self.retries.last),
+            QueueReadKind::Fresh => Some(&mut self.fresh),
             _ => None,
         }
     }

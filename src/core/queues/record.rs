@@ -18,7 +18,7 @@ pub struct QueueId {
 
 /// Why a record gets a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub enum LetterCause {
     Rejected,
     DeliveredTooOften,
 }
@@ -34,7 +34,7 @@ pub enum RangeState {
     /// aren't stored.
     Open { deliveries: u16, due: i64 },
     /// The records wait for their dead letters.
-    Dying { deliveries: u16, cause: Cause },
+    Dying { deliveries: u16, cause: LetterCause },
 }
 
 /// A delayed range: a summary of the delayed records from some offset up to `end`. The records in
@@ -69,7 +69,7 @@ pub enum Edit {
 
 /// Identifies the last state that a mirror has imported into a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Copied {
+pub struct ImportedState {
     /// The fingerprint that the mirrored state had in the source cluster.
     pub print: u64,
     /// The catalog version that had last begun or reset the queue when it got the mirrored state. A
@@ -81,7 +81,7 @@ pub struct Copied {
 
 /// A journal record about a queue. To apply one, no clock, setting or catalog is needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Record {
+pub enum QueueRecord {
     /// The queue begins at an offset, and forgets all its records. `number` is the catalog version
     /// of the subscription, or of the altered start offset, that has caused this.
     Begin { id: QueueId, number: u64, levels: u8, offset: i64 },
@@ -90,7 +90,7 @@ pub enum Record {
     /// Edits that belong together, each with its priority level.
     Change(QueueId, Vec<(u8, Edit)>),
     /// Marks the queue's state so far as imported by a mirror.
-    Copied(QueueId, Copied),
+    Copied(QueueId, ImportedState),
 }
 
 impl QueueId {
@@ -104,27 +104,27 @@ impl QueueId {
     }
 }
 
-impl Record {
+impl QueueRecord {
     /// Appends the record's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Record::Begin { id, number, levels, offset } => {
+            QueueRecord::Begin { id, number, levels, offset } => {
                 out.push(1);
                 id.encode(out);
                 out.extend(number.to_le_bytes());
                 out.push(*levels);
                 out.extend(offset.to_le_bytes());
             }
-            Record::Drop(id) => {
+            QueueRecord::Drop(id) => {
                 out.push(2);
                 id.encode(out);
             }
-            Record::Change(id, edits) => {
+            QueueRecord::Change(id, edits) => {
                 out.push(3);
                 id.encode(out);
                 put_edits(out, edits);
             }
-            Record::Copied(id, Copied { print, number, has_run }) => {
+            QueueRecord::Copied(id, ImportedState { print, number, has_run }) => {
                 out.push(4);
                 id.encode(out);
                 out.extend([*print, *number].map(u64::to_le_bytes).as_flattened());
@@ -134,19 +134,22 @@ impl Record {
     }
 
     /// The records in `bytes`, up to the first that can't be read.
-    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> {
+    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<QueueRecord, DecodeError>> {
         read_all(bytes, |reader| {
             let (tag, id) = (reader.u8()?, QueueId::decode(reader)?);
             match tag {
                 1 => {
                     let (number, levels) = (reader.u64()?, reader.u8()?);
-                    Ok(Record::Begin { id, number, levels, offset: offset(reader)? })
+                    Ok(QueueRecord::Begin { id, number, levels, offset: offset(reader)? })
                 }
-                2 => Ok(Record::Drop(id)),
-                3 => Ok(Record::Change(id, read_edits(reader)?)),
+                2 => Ok(QueueRecord::Drop(id)),
+                3 => Ok(QueueRecord::Change(id, read_edits(reader)?)),
                 4 => {
                     let (print, number) = (reader.u64()?, reader.u64()?);
-                    Ok(Record::Copied(id, Copied { print, number, has_run: reader.boolean()? }))
+                    Ok(QueueRecord::Copied(
+                        id,
+                        ImportedState { print, number, has_run: reader.boolean()? },
+                    ))
                 }
                 tag => Err(DecodeError::UnknownTag { what: "record about a queue", tag }),
             }
@@ -222,8 +225,8 @@ impl RangeState {
                 out.push(1);
                 out.extend(due.to_le_bytes());
             }
-            RangeState::Dying { cause: Cause::Rejected, .. } => out.push(2),
-            RangeState::Dying { cause: Cause::DeliveredTooOften, .. } => out.push(3),
+            RangeState::Dying { cause: LetterCause::Rejected, .. } => out.push(2),
+            RangeState::Dying { cause: LetterCause::DeliveredTooOften, .. } => out.push(3),
         }
     }
 
@@ -232,8 +235,8 @@ impl RangeState {
         Ok(match reader.u8()? {
             0 => RangeState::Open { deliveries, due: 0 },
             1 => RangeState::Open { deliveries, due: reader.i64()? },
-            2 => RangeState::Dying { deliveries, cause: Cause::Rejected },
-            3 => RangeState::Dying { deliveries, cause: Cause::DeliveredTooOften },
+            2 => RangeState::Dying { deliveries, cause: LetterCause::Rejected },
+            3 => RangeState::Dying { deliveries, cause: LetterCause::DeliveredTooOften },
             tag => return Err(DecodeError::UnknownTag { what: "state of a span", tag }),
         })
     }

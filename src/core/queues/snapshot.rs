@@ -4,7 +4,7 @@
 //! The bytes in [`StateSnapshot::levels`] are the number of priority levels as a u8, and then the
 //! edits that lead to their state.
 
-use super::record::{Copied, put_edits, read_edits};
+use super::record::{ImportedState, put_edits, read_edits};
 use super::store::{Queue, StoredLevel};
 use hutong_protocol::kafka::mirror_fields::{StateSnapshot, fingerprint};
 use hutong_protocol::limits::QUEUE_STATE_SNAPSHOT_BYTES_MAX;
@@ -52,7 +52,7 @@ impl Queue {
         // A valid snapshot has no count of dead records, and a cluster below feature level 6 must
         // not store one.
         queue.dead = 0;
-        queue.copied = Some(Copied { print: state_snapshot.print, number, has_run: false });
+        queue.copied = Some(ImportedState { print: state_snapshot.print, number, has_run: false });
         queue.levels.iter().all(|level| is_sound(level, end)).then_some(queue)
     }
 }

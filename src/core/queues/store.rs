@@ -4,19 +4,19 @@
 use std::collections::BTreeMap;
 
 use super::ranges::Ranges;
-use super::record::{Copied, DelayedRange, Edit, QueueId, RangeState, Record};
+use super::record::{DelayedRange, Edit, ImportedState, QueueId, QueueRecord, RangeState};
 use hutong_protocol::model::codec::DecodeError;
 use hutong_protocol::model::ids::PartitionKey;
 
 /// The committed state of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queue {
-    /// See [`Record::Begin`].
+    /// See [`QueueRecord::Begin`].
     pub number: u64,
     /// The state of each priority, from the lowest up. There is at least one.
     pub(super) levels: Vec<StoredLevel>,
     /// Set if a mirror has given the queue its state. It outlasts a reset of the queue.
-    pub copied: Option<Copied>,
+    pub copied: Option<ImportedState>,
     /// How many records were rejected or delivered too often. It is only stored from feature level
     /// 6 on.
     pub(super) dead: u64,
@@ -39,7 +39,7 @@ pub struct Footprint {
 
 /// All queues of a Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Store {
+pub struct QueueStore {
     queues: BTreeMap<QueueId, Queue>,
     /// How many offset ranges and delayed ranges all queues have together.
     places: Footprint,
@@ -102,12 +102,12 @@ impl Queue {
     /// Appends the journal records that would rebuild this queue's state.
     pub(super) fn encode(&self, id: QueueId, out: &mut Vec<u8>) {
         let (number, levels) = (self.number, self.levels.len() as u8);
-        Record::Begin { id, number, levels, offset: 0 }.encode(out);
+        QueueRecord::Begin { id, number, levels, offset: 0 }.encode(out);
         let mut edits = self.edits();
         edits.extend((self.dead > 0).then_some((0, Edit::Dead(self.dead))));
-        Record::Change(id, edits).encode(out);
+        QueueRecord::Change(id, edits).encode(out);
         if let Some(copied) = self.copied {
-            Record::Copied(id, copied).encode(out);
+            QueueRecord::Copied(id, copied).encode(out);
         }
     }
 
@@ -143,7 +143,7 @@ impl Queue {
     }
 }
 
-impl Store {
+impl QueueStore {
     /// The queue with this id.
     pub fn get(&self, id: QueueId) -> Option<&Queue> {
         self.queues.get(&id)
@@ -174,14 +174,14 @@ impl Store {
         out
     }
 
-    /// Replaces a partition's queues by those that [`Store::encode_as`] has written for it.
+    /// Replaces a partition's queues by those that [`QueueStore::encode_as`] has written for it.
     pub(crate) fn replace_all_of(
         &mut self,
         partition: PartitionKey,
         records: &[u8],
     ) -> Result<(), DecodeError> {
         let old = Vec::from_iter(self.ids_of(partition));
-        old.into_iter().try_for_each(|id| self.apply(Record::Drop(id)))?;
+        old.into_iter().try_for_each(|id| self.apply(QueueRecord::Drop(id)))?;
         self.apply_all(records)
     }
 
@@ -195,27 +195,27 @@ impl Store {
     /// # Errors
     /// Why a record can't be decoded, or doesn't fit. Those before it are applied.
     pub fn apply_all(&mut self, records: &[u8]) -> Result<(), DecodeError> {
-        Record::decode_all(records).try_for_each(|record| self.apply(record?))
+        QueueRecord::decode_all(records).try_for_each(|record| self.apply(record?))
     }
 
-    fn apply(&mut self, record: Record) -> Result<(), DecodeError> {
-        let (Record::Begin { id, .. }
-        | Record::Drop(id)
-        | Record::Change(id, _)
-        | Record::Copied(id, _)) = record;
+    fn apply(&mut self, record: QueueRecord) -> Result<(), DecodeError> {
+        let (QueueRecord::Begin { id, .. }
+        | QueueRecord::Drop(id)
+        | QueueRecord::Change(id, _)
+        | QueueRecord::Copied(id, _)) = record;
         let before = self.places_of(id);
         let mut applied = Ok(());
         let unknown = || DecodeError::Inconsistent("a queue has never begun".into());
         match record {
-            Record::Begin { number, levels, offset, .. } => {
+            QueueRecord::Begin { number, levels, offset, .. } => {
                 let copied = self.get(id).and_then(|old| old.copied);
                 self.queues.insert(id, Queue { copied, ..Queue::new(number, levels, offset) });
             }
-            Record::Copied(_, copied) => {
+            QueueRecord::Copied(_, copied) => {
                 self.queues.get_mut(&id).ok_or_else(unknown)?.copied = Some(copied);
             }
-            Record::Drop(_) => drop(self.queues.remove(&id)),
-            Record::Change(_, edits) => {
+            QueueRecord::Drop(_) => drop(self.queues.remove(&id)),
+            QueueRecord::Change(_, edits) => {
                 let queue = self.queues.get_mut(&id).ok_or_else(unknown)?;
                 applied = edits.into_iter().try_for_each(|edit| queue.edit(edit));
             }
@@ -237,7 +237,7 @@ impl Store {
     pub(crate) fn go_back_to(&mut self, version: u64) {
         let lost = self.iter().map(|(id, _)| id).filter(|id| id.subscription > version);
         for id in lost.collect::<Vec<_>>() {
-            self.apply(Record::Drop(id)).expect("a queue can always be dropped");
+            self.apply(QueueRecord::Drop(id)).expect("a queue can always be dropped");
         }
         for queue in self.queues.values_mut() {
             queue.number = queue.number.min(version);
@@ -248,7 +248,7 @@ impl Store {
     }
 }
 
-impl crate::replicated::Store for Store {
+impl crate::replicated::Store for QueueStore {
     fn is_empty(&self) -> bool {
         self.queues.is_empty()
     }
@@ -258,7 +258,7 @@ impl crate::replicated::Store for Store {
     }
 
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
-        *self = Store::default();
+        *self = QueueStore::default();
         self.apply_all(bytes)
     }
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::members::{CoordinatorStart, Members};
+use super::members::{CoordinatorStart, ShareMembers};
 use super::ranges::Ranges;
 use super::record::RangeState;
 use super::*;
 use crate::replicated::Store as _;
 use hutong_protocol::kafka::queue_headers::{DELIVER_AT, PRIORITY};
 use hutong_protocol::kafka::record_batch::{
-    BatchHeader, NewRecord, Producer, build_full_batch, set_base_offset_and_epoch,
+    BatchHeader, BatchProducer, NewRecord, build_full_batch, set_base_offset_and_epoch,
 };
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::limits::{MemorySizes, QueueBounds};
@@ -78,7 +78,7 @@ struct Modelled {
     lock: Option<(u64, Time)>,
 }
 
-struct World {
+struct QueueWorld {
     now: Now,
     /// The latest time of day so far.
     latest: i64,
@@ -86,17 +86,19 @@ struct World {
     is_ordered: bool,
     batches: Vec<(Vec<u8>, BatchHeader)>,
     model: BTreeMap<i64, Modelled>,
-    store: Store,
-    leader: Leader,
+    store: QueueStore,
+    leader: QueueLeader,
 }
 
-impl World {
-    fn new(levels: u8, is_ordered: bool) -> World {
-        let (store, now) = (Store::default(), Now { time: Time(0), wallclock: Wallclock(1 << 40) });
-        let mut leader = Leader::recover(&store, Members::new(CoordinatorStart::default()), BOUNDS);
+impl QueueWorld {
+    fn new(levels: u8, is_ordered: bool) -> QueueWorld {
+        let (store, now) =
+            (QueueStore::default(), Now { time: Time(0), wallclock: Wallclock(1 << 40) });
+        let mut leader =
+            QueueLeader::recover(&store, ShareMembers::new(CoordinatorStart::default()), BOUNDS);
         assert!(leader.begin(&store, ID, 1, levels, 0));
         let (batches, model) = Default::default();
-        World { now, latest: 0, log_start: 0, is_ordered, batches, model, store, leader }
+        QueueWorld { now, latest: 0, log_start: 0, is_ordered, batches, model, store, leader }
     }
 
     fn end(&self) -> i64 {
@@ -139,7 +141,7 @@ impl World {
         let records = headers.iter().map(|headers| {
             (NewRecord { key: headers[1].1.as_deref(), ..NewRecord::default() }, &headers[..])
         });
-        let mut batch = build_full_batch(records, now, Producer::NONE, 0).unwrap();
+        let mut batch = build_full_batch(records, now, BatchProducer::NONE, 0).unwrap();
         set_base_offset_and_epoch(&mut batch, first, 0);
         let header = BatchHeader::read(&batch).unwrap();
         self.batches.push((batch, header));
@@ -157,7 +159,7 @@ impl World {
                     .take(batches_max);
                 let covered = step.offsets.start..read.clone().last().unwrap().1.last_offset() + 1;
                 match step.kind {
-                    Kind::Classify | Kind::Wake | Kind::Keys => {
+                    QueueReadKind::Classify | QueueReadKind::Wake | QueueReadKind::Keys => {
                         _ = live.classify(
                             env,
                             &step,
@@ -251,12 +253,15 @@ impl World {
             }
             Action::NewLeader => {
                 self.with(|_, _, _| ());
-                let (mut bytes, mut loaded) = (Vec::new(), Store::default());
+                let (mut bytes, mut loaded) = (Vec::new(), QueueStore::default());
                 self.store.encode(&mut bytes);
                 loaded.load(&bytes).unwrap();
                 assert_eq!(loaded, self.store);
-                self.leader =
-                    Leader::recover(&self.store, Members::new(CoordinatorStart::default()), BOUNDS);
+                self.leader = QueueLeader::recover(
+                    &self.store,
+                    ShareMembers::new(CoordinatorStart::default()),
+                    BOUNDS,
+                );
                 self.model.values_mut().for_each(|record| record.lock = None);
             }
         }
@@ -307,7 +312,7 @@ proptest! {
         is_ordered in any::<bool>(),
         actions in prop::collection::vec(action(), 1..150),
     ) {
-        let mut world = World::new(levels, is_ordered);
+        let mut world = QueueWorld::new(levels, is_ordered);
         for action in &actions {
             world.act(action);
             world.check_store();
@@ -329,8 +334,8 @@ proptest! {
 fn records_keep_their_bytes_and_damaged_ones_are_refused() {
     let open = RangeState::Open { deliveries: 2, due: 5 };
     let mut bytes = Vec::new();
-    Record::Begin { id: ID, number: 3, levels: 1, offset: 4 }.encode(&mut bytes);
-    Record::Change(ID, vec![(0, Edit::Range(4..6, Some(open))), (0, Edit::Next(6))])
+    QueueRecord::Begin { id: ID, number: 3, levels: 1, offset: 4 }.encode(&mut bytes);
+    QueueRecord::Change(ID, vec![(0, Edit::Range(4..6, Some(open))), (0, Edit::Next(6))])
         .encode(&mut bytes);
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let expected = "01 01000000 0100000000000000 0300000000000000 01 0400000000000000 \
@@ -340,7 +345,7 @@ fn records_keep_their_bytes_and_damaged_ones_are_refused() {
     assert_eq!(hex, expected.replace(' ', ""));
     let begin_bytes = 30;
     for end in (1..bytes.len()).filter(|end| *end != begin_bytes) {
-        assert!(Store::default().apply_all(&bytes[..end]).is_err(), "{end}");
+        assert!(QueueStore::default().apply_all(&bytes[..end]).is_err(), "{end}");
     }
-    assert!(Store::default().apply_all(&bytes[begin_bytes..]).is_err(), "it has never begun");
+    assert!(QueueStore::default().apply_all(&bytes[begin_bytes..]).is_err(), "it has never begun");
 }

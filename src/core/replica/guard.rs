@@ -175,7 +175,7 @@ mod tests {
 
     use super::*;
     use crate::replica::wire::MESSAGE_TYPES;
-    use crate::replica::{Descriptor, Incoming, Members, ReplicaStart, Vote, Work, wire};
+    use crate::replica::{Descriptor, Incoming, Members, RaftWork, ReplicaStart, Vote, wire};
     use hutong_protocol::model::position::Chain;
     use hutong_protocol::model::position::Position;
 
@@ -326,10 +326,10 @@ mod tests {
                 }
                 while let Some(work) = member.poll_work() {
                     match work {
-                        Work::WriteVote(_) => votes += 1,
-                        Work::Truncate { to, .. } => end = to,
-                        Work::Append { place, .. } => end = place.end(),
-                        Work::AppendEmpty { index, .. } => {
+                        RaftWork::WriteVote(_) => votes += 1,
+                        RaftWork::Truncate { to, .. } => end = to,
+                        RaftWork::Append { place, .. } => end = place.end(),
+                        RaftWork::AppendEmpty { index, .. } => {
                             end = place(index.0).end();
                             member.placed(index, place(index.0));
                         }

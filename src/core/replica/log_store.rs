@@ -48,7 +48,7 @@ impl Descriptor {
 
 /// One entry of the log. An entry that Raft has made itself has no descriptor until the journal has
 /// stored it.
-struct Stored {
+struct StoredEntry {
     entry: Entry,
     descriptor: Option<Descriptor>,
 }
@@ -63,7 +63,7 @@ pub(crate) struct LogStore {
     /// The first index of each term among the entries that were dropped from the Raft log in
     /// memory. The first item is the oldest known entry, whose term may have begun earlier.
     terms: VecDeque<TermAndIndex>,
-    entries: VecDeque<Stored>,
+    entries: VecDeque<StoredEntry>,
 }
 
 /// How many terms of compacted entries are remembered.
@@ -80,7 +80,7 @@ impl LogStore {
         let Chain { index: base_index, term: base_term, end: base_end, .. } = base;
         let entries = (base_index.0 + 1..)
             .zip(entries)
-            .map(|(index, (term, descriptor))| Stored {
+            .map(|(index, (term, descriptor))| StoredEntry {
                 entry: raft_entry(index, term, &descriptor),
                 descriptor: Some(descriptor),
             })
@@ -112,7 +112,7 @@ impl LogStore {
         assert!(entry.index <= self.last() + 1, "the log has no gap");
         self.entries.truncate((entry.index - self.base_index - 1) as usize);
         let descriptor = Descriptor::decode(&entry.context);
-        self.entries.push_back(Stored { entry, descriptor });
+        self.entries.push_back(StoredEntry { entry, descriptor });
     }
 
     /// Sets the descriptor of an entry that Raft has made itself.
@@ -194,7 +194,7 @@ impl LogStore {
         }
     }
 
-    fn stored(&self, index: u64) -> Option<&Stored> {
+    fn stored(&self, index: u64) -> Option<&StoredEntry> {
         let at = index.checked_sub(self.base_index + 1)?;
         self.entries.get(at as usize)
     }

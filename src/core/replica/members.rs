@@ -44,7 +44,7 @@ impl From<BadEnd> for BadMembers {
 
 /// One change of the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MemberChange {
     /// A new node receives all entries, without a vote.
     AddLearner(NodeId),
     /// A learner that has all entries gets a vote.
@@ -74,18 +74,18 @@ impl Members {
     }
 
     /// The members after one change.
-    pub fn after(&self, step: Step) -> Members {
+    pub fn after(&self, step: MemberChange) -> Members {
         let mut voters: BTreeSet<NodeId> = self.voters.iter().copied().collect();
         let mut learners: BTreeSet<NodeId> = self.learners.iter().copied().collect();
         match step {
-            Step::AddLearner(node) => {
+            MemberChange::AddLearner(node) => {
                 learners.insert(node);
             }
-            Step::Promote(node) => {
+            MemberChange::Promote(node) => {
                 learners.remove(&node);
                 voters.insert(node);
             }
-            Step::Remove(node) => {
+            MemberChange::Remove(node) => {
                 learners.remove(&node);
                 voters.remove(&node);
             }
@@ -105,21 +105,21 @@ impl Members {
         wanted: &[NodeId],
         own: NodeId,
         has_all: impl Fn(NodeId) -> bool,
-    ) -> Option<Step> {
+    ) -> Option<MemberChange> {
         let missing = wanted.iter().copied().find(|node| !self.has(*node));
         if let Some(node) = missing {
-            return Some(Step::AddLearner(node));
+            return Some(MemberChange::AddLearner(node));
         }
         let mut learners = self.learners.iter().copied();
         let step = learners.find_map(|node| match wanted.contains(&node) {
-            true => has_all(node).then_some(Step::Promote(node)),
-            false => Some(Step::Remove(node)),
+            true => has_all(node).then_some(MemberChange::Promote(node)),
+            false => Some(MemberChange::Remove(node)),
         });
         if step.is_some() || wanted.iter().any(|node| !self.voters.contains(node)) {
             return step;
         }
         let goes = |node: &NodeId| !wanted.contains(node) && *node != own;
-        self.voters.iter().copied().find(goes).map(Step::Remove)
+        self.voters.iter().copied().find(goes).map(MemberChange::Remove)
     }
 
     /// The voters and learners with which a Raft group starts on `own` after a restart. `self` is
@@ -303,17 +303,17 @@ mod tests {
 
     #[test]
     fn who_lacks_much_is_not_promoted_and_nobody_goes_meanwhile() {
-        let members = Members::formed(nodes(&[1, 2, 3])).after(Step::AddLearner(NodeId(4)));
+        let members = Members::formed(nodes(&[1, 2, 3])).after(MemberChange::AddLearner(NodeId(4)));
         assert_eq!(members.step_towards(&nodes(&[1, 2, 4]), NodeId(1), |_| false), None);
         let not_wanted = members.step_towards(&nodes(&[1, 2, 3]), NodeId(1), |_| false);
-        assert_eq!(not_wanted, Some(Step::Remove(NodeId(4))));
+        assert_eq!(not_wanted, Some(MemberChange::Remove(NodeId(4))));
     }
 
     #[test]
     fn a_start_begins_with_the_last_change_that_must_be_committed() {
         let formed = Members::formed(nodes(&[1]));
-        let first = formed.after(Step::AddLearner(NodeId(2)));
-        let second = first.after(Step::Promote(NodeId(2)));
+        let first = formed.after(MemberChange::AddLearner(NodeId(2)));
+        let second = first.after(MemberChange::Promote(NodeId(2)));
         let own = NodeId(2);
         assert_eq!(formed.clone().at_start(vec![], own), formed);
         assert_eq!(formed.clone().at_start(vec![first.clone()], own), formed);
@@ -321,7 +321,7 @@ mod tests {
         // The checkpoint may already include the changes that are found in the journal.
         assert_eq!(second.clone().at_start(vec![first.clone(), second.clone()], own), second);
 
-        let alone = second.after(Step::Remove(NodeId(1)));
+        let alone = second.after(MemberChange::Remove(NodeId(1)));
         assert_eq!(second.clone().at_start(vec![alone.clone()], own), alone);
         assert_eq!(second.clone().at_start(vec![alone], NodeId(1)), second);
     }

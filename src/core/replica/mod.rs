@@ -97,7 +97,7 @@ pub struct ReplicaStart {
 
 /// Work that Raft needs done. It must be done in the order in which it is returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Work {
+pub enum RaftWork {
     /// Raft has made an entry of its own, for example at an election. Append an entry without runs
     /// to the journal, and report its place with `placed`.
     AppendEmpty { term: Term, index: LogIndex },
@@ -114,7 +114,7 @@ pub struct Replica {
     raw: RawNode<LogStore>,
     node: NodeId,
     persisting: VecDeque<Persisting>,
-    work: VecDeque<Work>,
+    work: VecDeque<RaftWork>,
     outbox: VecDeque<Message>,
     vote_writes: u64,
     votes_written: u64,
@@ -321,7 +321,7 @@ impl Replica {
     }
 
     /// Reports where the journal has stored an entry that Raft has made itself
-    /// (`Work::AppendEmpty`).
+    /// (`RaftWork::AppendEmpty`).
     pub fn placed(&mut self, index: LogIndex, descriptor: Descriptor) {
         self.raw.mut_store().place(index, descriptor);
         let waiting =
@@ -339,7 +339,7 @@ impl Replica {
         self.report_persisted();
     }
 
-    /// Reports that the oldest pending `Work::WriteVote` is on disk.
+    /// Reports that the oldest pending `RaftWork::WriteVote` is on disk.
     pub(crate) fn on_vote_written(&mut self) {
         self.votes_written += 1;
         self.report_persisted();
@@ -347,7 +347,7 @@ impl Replica {
 
     /// Returns the next work that Raft needs done. It must be done before the next call, so that
     /// the journal has each entry before the next one.
-    pub(crate) fn poll_work(&mut self) -> Option<Work> {
+    pub(crate) fn poll_work(&mut self) -> Option<RaftWork> {
         while self.raw.has_ready() {
             self.take_ready();
         }
@@ -367,7 +367,7 @@ impl Replica {
             if ready.must_sync() && self.raw.store().vote_differs(hard_state) {
                 self.vote_writes += 1;
                 persisting.votes = self.vote_writes;
-                self.work.push_back(Work::WriteVote(vote_of(hard_state)));
+                self.work.push_back(RaftWork::WriteVote(vote_of(hard_state)));
             }
             self.raw.mut_store().set_hard_state(hard_state.clone());
         }
@@ -404,7 +404,7 @@ impl Replica {
         let store = self.raw.store();
         if entry.index <= store.last() {
             let to = store.end_of(LogIndex(entry.index - 1));
-            self.work.push_back(Work::Truncate { from: index, to });
+            self.work.push_back(RaftWork::Truncate { from: index, to });
             self.give_up_behind(to);
         }
         let term = Term(entry.term);
@@ -412,14 +412,14 @@ impl Replica {
             Some(place) => {
                 persisting.position = Some(place.end());
                 if !self.is_leader() {
-                    self.work.push_back(Work::Append { term, index, place });
+                    self.work.push_back(RaftWork::Append { term, index, place });
                 }
             }
             None => {
                 // Raft has made this entry itself, so it has no journal position yet. It isn't
                 // persisted until `placed` has said where it ends.
                 persisting.unplaced = Some(entry.index);
-                self.work.push_back(Work::AppendEmpty { term, index });
+                self.work.push_back(RaftWork::AppendEmpty { term, index });
             }
         }
         self.raw.mut_store().append(entry);

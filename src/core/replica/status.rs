@@ -9,7 +9,7 @@ use hutong_protocol::model::position::LogIndex;
 
 /// A member of a group, as its leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct MemberStatus {
     pub node: NodeId,
     /// The last entry that is known to be on the member's disk. `None` if it hasn't reported since
     /// this node began to lead.
@@ -44,7 +44,7 @@ impl Leaderships {
 impl Replica {
     /// All members in ascending order, if this replica leads. Only the leader knows how far they
     /// are.
-    pub fn members(&self) -> Vec<Member> {
+    pub fn members(&self) -> Vec<MemberStatus> {
         if !self.is_leader() {
             return Vec::new();
         }
@@ -52,9 +52,9 @@ impl Replica {
         let voters: BTreeSet<u64> = tracker.conf().voters().ids().iter().collect();
         let members = tracker.iter().filter_map(|(id, progress)| {
             let matched = (progress.matched > 0).then_some(LogIndex(progress.matched));
-            Some(Member { node: node_of(*id)?, matched, votes: voters.contains(id) })
+            Some(MemberStatus { node: node_of(*id)?, matched, votes: voters.contains(id) })
         });
-        let mut members: Vec<Member> = members.collect();
+        let mut members: Vec<MemberStatus> = members.collect();
         members.sort_unstable_by_key(|member| member.node);
         members
     }

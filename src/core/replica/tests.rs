@@ -20,7 +20,7 @@ fn entry(number: u64) -> Descriptor {
     Descriptor { position: Position(number * 4096), bytes: 4096, crc: number as u32 }
 }
 
-fn work(replica: &mut Replica) -> Vec<Work> {
+fn work(replica: &mut Replica) -> Vec<RaftWork> {
     std::iter::from_fn(|| replica.poll_work()).collect()
 }
 
@@ -31,7 +31,7 @@ fn leader() -> Replica {
     let vote = Vote { term: Term(1), voted_for: Some(NodeId(0)) };
     assert_eq!(
         work(&mut replica),
-        [Work::WriteVote(vote), Work::AppendEmpty { term: Term(1), index: LogIndex(1) }]
+        [RaftWork::WriteVote(vote), RaftWork::AppendEmpty { term: Term(1), index: LogIndex(1) }]
     );
     replica.placed(LogIndex(1), entry(1));
     replica
@@ -77,7 +77,10 @@ fn a_restart_goes_on_in_a_later_term_with_what_was_recovered() {
     });
     replica.campaign();
     let works = work(&mut replica);
-    assert!(works.contains(&Work::AppendEmpty { term: Term(6), index: LogIndex(12) }), "{works:?}");
+    assert!(
+        works.contains(&RaftWork::AppendEmpty { term: Term(6), index: LogIndex(12) }),
+        "{works:?}"
+    );
     replica.placed(LogIndex(12), entry(11));
     replica.on_vote_written();
     replica.on_flushed(entry(11).end());
@@ -89,12 +92,12 @@ fn a_restart_goes_on_in_a_later_term_with_what_was_recovered() {
 fn serve(replica: &mut Replica) {
     for work in work(replica) {
         match work {
-            Work::WriteVote(_) => replica.on_vote_written(),
-            Work::AppendEmpty { index, .. } => {
+            RaftWork::WriteVote(_) => replica.on_vote_written(),
+            RaftWork::AppendEmpty { index, .. } => {
                 replica.placed(index, entry(index.0));
                 replica.on_flushed(entry(index.0).end());
             }
-            Work::Append { place, .. } => replica.on_flushed(place.end()),
+            RaftWork::Append { place, .. } => replica.on_flushed(place.end()),
             other => panic!("nothing else is to be done: {other:?}"),
         }
     }
@@ -193,7 +196,7 @@ fn a_learner_is_only_promoted_once_it_has_the_entry_that_added_it() {
     work(&mut leader);
     assert_eq!(leader.committed().0, LogIndex(2));
     let learner = NodeId(1);
-    leader.change_members(&start().members.after(members::Step::AddLearner(learner)));
+    leader.change_members(&start().members.after(members::MemberChange::AddLearner(learner)));
     for (index, may_promote) in [(1, false), (2, true)] {
         let message = Message {
             msg_type: MessageType::MsgAppendResponse,
@@ -219,7 +222,7 @@ fn a_leader_that_hears_of_a_later_term_from_a_member_leads_no_longer() {
     assert!(!leader.is_leader());
     assert_eq!(leader.term(), later);
     // The later term is written to disk, so no later campaign can use an earlier one.
-    assert_eq!(work(&mut leader), [Work::WriteVote(Vote { term: later, voted_for: None })]);
+    assert_eq!(work(&mut leader), [RaftWork::WriteVote(Vote { term: later, voted_for: None })]);
     leader.on_vote_written();
     leader.campaign();
     assert!(leader.term() >= later);

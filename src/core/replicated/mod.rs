@@ -16,7 +16,7 @@ use hutong_protocol::model::codec::DecodeError;
 
 mod outbox;
 
-pub use outbox::{Batch, Outbox, Then};
+pub use outbox::{Batch, FollowUp, Outbox};
 
 /// The id of a request that waits for an answer. The shard chooses it, and never uses one twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -25,7 +25,7 @@ impl Batch {
 
 /// The work that follows once a batch is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Then<Answer, Step> {
+pub enum FollowUp<Answer, Step> {
     Nothing,
     Answer(Caller, Answer),
     /// A follow-up action, which `next_step` returns to the leader.
@@ -47,7 +47,7 @@ pub struct Outbox<Answer, Step, Own = ()> {
     /// The number of the newest batch. `applied` is that of the last batch that was applied.
     newest: u64,
     applied: u64,
-    waiting: VecDeque<(u64, Then<Answer, Step>)>,
+    waiting: VecDeque<(u64, FollowUp<Answer, Step>)>,
 }
 
 impl<Answer, Step> Default for Outbox<Answer, Step> {
@@ -87,11 +87,11 @@ impl<Answer, Step, Own> Outbox<Answer, Step, Own> {
     /// Delays an answer or a step until all records so far are applied. It always waits for a batch
     /// that isn't appended yet, if necessary an empty one. A deposed leader can't commit that
     /// batch, so it never answers from outdated state.
-    pub(crate) fn then(&mut self, then: Then<Answer, Step>) {
+    pub(crate) fn then(&mut self, then: FollowUp<Answer, Step>) {
         if self.open.is_empty() {
             self.batch();
         }
-        if !matches!(then, Then::Nothing) {
+        if !matches!(then, FollowUp::Nothing) {
             self.waiting.push_back((self.newest, then));
         }
     }
@@ -101,7 +101,7 @@ impl<Answer, Step, Own> Outbox<Answer, Step, Own> {
     pub(crate) fn answer_after_last(&mut self, caller: Caller, answer: Answer) {
         match self.is_drained() {
             true => self.answer(caller, answer),
-            false => self.waiting.push_back((self.newest, Then::Answer(caller, answer))),
+            false => self.waiting.push_back((self.newest, FollowUp::Answer(caller, answer))),
         }
     }
 
@@ -127,9 +127,9 @@ impl<Answer, Step, Own> Outbox<Answer, Step, Own> {
         }
         while self.waiting.front().is_some_and(|(needs, _)| *needs <= batch) {
             match self.waiting.pop_front()?.1 {
-                Then::Nothing => {}
-                Then::Answer(caller, answer) => self.answer(caller, answer),
-                Then::Step(step) => return Some(step),
+                FollowUp::Nothing => {}
+                FollowUp::Answer(caller, answer) => self.answer(caller, answer),
+                FollowUp::Step(step) => return Some(step),
             }
         }
         None
@@ -164,11 +164,11 @@ mod tests {
         let mut outbox = Outbox::<&str, &str>::default();
         outbox.answer_after_last(Caller(0), "at once");
         outbox.batch().records.resize(ENTRY_BYTES_TARGET, 0);
-        outbox.then(Then::Answer(Caller(1), "first"));
-        outbox.then(Then::Step("between"));
+        outbox.then(FollowUp::Answer(Caller(1), "first"));
+        outbox.then(FollowUp::Step("between"));
         outbox.answer_after_last(Caller(2), "second");
         outbox.batch().records.push(0);
-        outbox.then(Then::Answer(Caller(3), "third"));
+        outbox.then(FollowUp::Answer(Caller(3), "third"));
         let numbers: Vec<u64> = std::iter::from_fn(|| Some(outbox.take_batch()?.number)).collect();
         assert_eq!((numbers, outbox.unapplied_bytes()), (vec![1, 2], ENTRY_BYTES_TARGET + 1));
         assert_eq!(outbox.take_answers(), [(Caller(0), "at once")]);

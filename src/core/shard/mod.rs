@@ -14,7 +14,7 @@ use crate::shard::api::Apis;
 use crate::shard::api::random::Random;
 use crate::shard::boundary::input::Input;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::state::State;
+use crate::shard::boundary::state::Lifecycle;
 use crate::shard::clients::Clients;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::layout::groups_of_shard;
@@ -75,7 +75,7 @@ pub struct Shard {
     workspace: Workspace,
     metrics: ShardMetrics,
     serving: Serving,
-    state: State,
+    state: Lifecycle,
     /// Whether this turn has left work undone. The next turn is then due at once.
     again: bool,
 }
@@ -123,7 +123,7 @@ impl Shard {
             workspace: Workspace::default(),
             metrics: ShardMetrics::default(),
             serving: Serving::default(),
-            state: State::Starting,
+            state: Lifecycle::Starting,
             again: true,
             config,
         })

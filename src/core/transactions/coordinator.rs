@@ -5,12 +5,14 @@ use std::rc::Rc;
 
 use super::admissions::Admissions;
 use super::id_state::{IdState, Novelty, Phase, Rise};
-use super::leader::{Context, Leader};
-use super::message::{Asker, Enrolment, Message};
-use super::outbox::{Outbox, Step, Then, Waiter};
-use super::record::Record;
+use super::leader::{TransactionContext, TransactionLeader};
+use super::message::{Enrolment, ParticipantRequestId, TransactionMessage};
+use super::outbox::{TransactionFollowUp, TransactionOutbox, TransactionStep, Waiter};
+use super::record::TransactionRecord;
 use super::timers::{Clock, REPEAT_MS};
-use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
+use super::words::{
+    Caller, Outcome, Producer, Protocol, TransactionAnswer, TransactionPart, TransactionRefusal,
+};
 use hutong_protocol::limits::{
     OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_OUTCOMES_OWED_MAX, TRANSACTION_PARTS_MAX,
     TRANSACTION_WAIT_MS, TRANSACTIONAL_IDS_MAX,
@@ -28,7 +30,7 @@ const EPOCH_LAST: i16 = i16::MAX - 8;
 pub(super) struct LiveId {
     pub id: Rc<str>,
     pub state: IdState,
-    pub parts: BTreeSet<Part>,
+    pub parts: BTreeSet<TransactionPart>,
     pub admissions: Admissions,
     pub clock: Clock,
     pub waiters: Vec<Waiter>,
@@ -56,7 +58,7 @@ pub struct EndRequest<'a> {
 
 /// How a transaction ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum EndDecision {
     Asked {
         commit: bool,
         protocol: Protocol,
@@ -87,23 +89,23 @@ impl LiveId {
         }
     }
 
-    fn take_record(&mut self) -> Record {
+    fn take_record(&mut self) -> TransactionRecord {
         self.has_new_confirmation = false;
-        Record::Id { id: self.id.clone(), state: self.state.clone() }
+        TransactionRecord::Id { id: self.id.clone(), state: self.state.clone() }
     }
 
-    pub(super) fn record(&mut self, outbox: &mut Outbox) {
+    pub(super) fn record(&mut self, outbox: &mut TransactionOutbox) {
         self.recorded = outbox.record(&self.take_record());
     }
 
-    pub(super) fn release_waiters(&mut self, outbox: &mut Outbox) {
+    pub(super) fn release_waiters(&mut self, outbox: &mut TransactionOutbox) {
         let is_free = |waiter: &mut Waiter| {
             let mut owed = self.state.unconfirmed.iter();
             !owed.any(|(to, outcome)| outcome.number <= waiter.number && waiter.groups.contains(to))
         };
         for waiter in self.waiters.extract_if(.., is_free) {
             self.heir.take_if(|heir| *heir == waiter.caller);
-            outbox.answer(waiter.caller, Answer::Done(waiter.producer));
+            outbox.answer(waiter.caller, TransactionAnswer::Done(waiter.producer));
         }
     }
 
@@ -111,7 +113,7 @@ impl LiveId {
     /// them.
     pub(super) fn drop_outcomes(
         &mut self,
-        outbox: &mut Outbox,
+        outbox: &mut TransactionOutbox,
         is_done: impl Fn(RaftGroupId, &Outcome) -> bool,
     ) {
         let done = self.state.unconfirmed.extract_if(.., |(to, outcome)| is_done(*to, outcome));
@@ -130,7 +132,7 @@ impl LiveId {
     }
 
     /// Gives the producer the next epoch, or a new producer id if its epochs are used up.
-    fn raise(&mut self, rise: Option<Rise>, context: &mut Context<'_>) {
+    fn raise(&mut self, rise: Option<Rise>, context: &mut TransactionContext<'_>) {
         let former = self.state.producer;
         let fresh = if former.epoch >= context.epoch_max { (context.producer_id)() } else { None };
         self.state.producer = match fresh {
@@ -141,7 +143,7 @@ impl LiveId {
     }
 }
 
-impl Leader {
+impl TransactionLeader {
     /// Whether InitProducerId or EndTxn for this id can't do without a new producer id.
     pub(crate) fn needs_producer_id(&self, id: &str, is_init: bool) -> bool {
         self.ids.get(id).map_or(is_init, |live| live.state.producer.epoch >= EPOCH_LAST)
@@ -161,7 +163,7 @@ impl Leader {
         id: &str,
         named: Option<Producer>,
         timeout_ms: u32,
-        context: &mut Context<'_>,
+        context: &mut TransactionContext<'_>,
     ) {
         let done = match self.ids.contains_key(id) {
             true => self.renew(caller, id, named, timeout_ms, context),
@@ -172,11 +174,17 @@ impl Leader {
         self.answer_when_confirmed(caller, id, done.map(|()| groups), context.now);
     }
 
-    fn create(&mut self, id: &str, timeout_ms: u32, context: &mut Context) -> Result<(), Fault> {
+    fn create(
+        &mut self,
+        id: &str,
+        timeout_ms: u32,
+        context: &mut TransactionContext,
+    ) -> Result<(), TransactionRefusal> {
         if self.ids.len() >= TRANSACTIONAL_IDS_MAX {
-            return Err(Fault::TooMany);
+            return Err(TransactionRefusal::TooMany);
         }
-        let (producer_id, now) = ((context.producer_id)().ok_or(Fault::Busy)?, context.now);
+        let (producer_id, now) =
+            ((context.producer_id)().ok_or(TransactionRefusal::Busy)?, context.now);
         let state = IdState::new(producer_id, timeout_ms, now.wallclock);
         let mut live = LiveId::new(id.into(), state, now);
         live.record(&mut self.outbox);
@@ -191,9 +199,9 @@ impl Leader {
         id: &str,
         named: Option<Producer>,
         timeout_ms: u32,
-        context: &mut Context<'_>,
-    ) -> Result<(), Fault> {
-        let live = self.ids.get_mut(id).ok_or(Fault::UnknownProducer)?;
+        context: &mut TransactionContext<'_>,
+    ) -> Result<(), TransactionRefusal> {
+        let live = self.ids.get_mut(id).ok_or(TransactionRefusal::UnknownProducer)?;
         if live.state.judge_init(named)? == Novelty::Repeated {
             return Ok(());
         }
@@ -203,12 +211,12 @@ impl Leader {
             // An earlier InitProducerId still waits, so no client knows the present epoch. Give
             // that epoch to this request instead, so that retries don't use up epochs.
             Some(earlier) => {
-                self.outbox.answer(earlier, Answer::Refused(Fault::Busy));
+                self.outbox.answer(earlier, TransactionAnswer::Refused(TransactionRefusal::Busy));
                 live.record(&mut self.outbox);
             }
-            None => self.decide(id, End::Init { is_same: named.is_some() }, context),
+            None => self.decide(id, EndDecision::Init { is_same: named.is_some() }, context),
         }
-        let live = self.ids.get_mut(id).ok_or(Fault::UnknownProducer)?;
+        let live = self.ids.get_mut(id).ok_or(TransactionRefusal::UnknownProducer)?;
         live.heir = named.is_none().then_some(caller);
         Ok(())
     }
@@ -246,16 +254,21 @@ impl Leader {
         &mut self,
         caller: Caller,
         id: &str,
-        groups: Result<Vec<RaftGroupId>, Fault>,
+        groups: Result<Vec<RaftGroupId>, TransactionRefusal>,
         now: Now,
     ) {
         let then = groups.map(|groups| {
             let LiveId { id, state, .. } = &self.ids[id];
             let number = state.number - u64::from(state.phase == Phase::Ongoing);
             let (producer, until) = (state.producer, now.time.after_ms(TRANSACTION_WAIT_MS));
-            Then::Step(Step::Await(id.clone(), Waiter { caller, producer, groups, number, until }))
+            TransactionFollowUp::Step(TransactionStep::Await(
+                id.clone(),
+                Waiter { caller, producer, groups, number, until },
+            ))
         });
-        self.outbox.then(then.unwrap_or_else(|fault| Then::Answer(caller, Answer::Refused(fault))));
+        self.outbox.then(then.unwrap_or_else(|fault| {
+            TransactionFollowUp::Answer(caller, TransactionAnswer::Refused(fault))
+        }));
     }
 
     /// Adds participants and parts to the transaction, and opens it if necessary.
@@ -264,12 +277,12 @@ impl Leader {
         enrolment: &Enrolment<'_>,
         groups: &[RaftGroupId],
         now: Now,
-    ) -> Result<&mut LiveId, Fault> {
-        let live = self.ids.get_mut(enrolment.id).ok_or(Fault::UnknownProducer)?;
+    ) -> Result<&mut LiveId, TransactionRefusal> {
+        let live = self.ids.get_mut(enrolment.id).ok_or(TransactionRefusal::UnknownProducer)?;
         live.state.check(enrolment.producer)?;
         let owed = groups.iter().map(|group| live.state.owed_to(*group).count()).max();
         if owed >= Some(TRANSACTION_OUTCOMES_OWED_MAX) || live.state.producer.epoch == i16::MAX {
-            return Err(Fault::Busy);
+            return Err(TransactionRefusal::Busy);
         }
         let named = if enrolment.protocol == Protocol::V1 { enrolment.parts } else { &[] };
         let parts: Vec<_> =
@@ -277,7 +290,7 @@ impl Leader {
         if live.parts.len() + parts.len() > TRANSACTION_PARTS_MAX
             || self.parts + parts.len() > OPEN_TRANSACTION_PARTS_MAX
         {
-            return Err(Fault::TooMany);
+            return Err(TransactionRefusal::TooMany);
         }
         let (begins, known) = (live.state.phase != Phase::Ongoing, live.state.groups.len());
         if begins {
@@ -296,7 +309,8 @@ impl Leader {
         }
         if !parts.is_empty() {
             self.parts += parts.iter().filter(|part| live.parts.insert(**part)).count();
-            live.recorded = self.outbox.record(&Record::Added { id: live.id.clone(), parts });
+            live.recorded =
+                self.outbox.record(&TransactionRecord::Added { id: live.id.clone(), parts });
         }
         Ok(live)
     }
@@ -307,23 +321,25 @@ impl Leader {
         group: RaftGroupId,
         enrolment: &Enrolment<'_>,
         now: Now,
-    ) -> Result<&LiveId, Fault> {
+    ) -> Result<&LiveId, TransactionRefusal> {
         if enrolment.protocol == Protocol::V2 {
             return Ok(self.join(enrolment, &[group], now)?);
         }
-        let live = self.ids.get(enrolment.id).ok_or(Fault::UnknownProducer)?;
+        let live = self.ids.get(enrolment.id).ok_or(TransactionRefusal::UnknownProducer)?;
         live.state.check(enrolment.producer)?;
         let is_added = enrolment.parts.iter().all(|part| live.parts.contains(part));
         let is_known = live.state.groups.contains(&group);
         // The Raft group isn't a participant yet. That is fine if the partition has moved to it
         // since the producer added the partition.
         let has_moved = live.state.phase == Phase::Ongoing
-            && matches!(enrolment.parts.first(), Some(Part::Partition(_)));
+            && matches!(enrolment.parts.first(), Some(TransactionPart::Partition(_)));
         let is_own = group == self.outbox.own.group;
         let live = match is_added {
-            true if is_known => self.ids.get_mut(enrolment.id).ok_or(Fault::UnknownProducer)?,
+            true if is_known => {
+                self.ids.get_mut(enrolment.id).ok_or(TransactionRefusal::UnknownProducer)?
+            }
             true if has_moved => self.join(enrolment, &[group], now)?,
-            _ => return Err(Fault::NotAdded),
+            _ => return Err(TransactionRefusal::NotAdded),
         };
         if !is_own {
             live.admissions.note(group, live.state.number, enrolment.parts);
@@ -339,9 +355,9 @@ impl Leader {
         producer: Producer,
         number: u64,
         now: Now,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), TransactionRefusal> {
         if !self.is_open(id, producer) || self.ids[id].state.number != number {
-            return Err(Fault::WrongState);
+            return Err(TransactionRefusal::WrongState);
         }
         let enrolment = Enrolment { id, producer, protocol: Protocol::V2, parts: &[] };
         self.join(&enrolment, &[group], now).map(drop)
@@ -353,19 +369,19 @@ impl Leader {
     pub(super) fn tell_admission(
         &mut self,
         from: RaftGroupId,
-        asker: Asker,
+        asker: ParticipantRequestId,
         proven: Term,
         id: &Rc<str>,
         producer: Producer,
-        admitted: Result<(), Fault>,
+        admitted: Result<(), TransactionRefusal>,
     ) {
         let (message, recorded) = match admitted.map(|()| &self.ids[id]) {
             Ok(LiveId { state, recorded, .. }) => {
                 let (number, timeout_ms) = (state.number, state.timeout_ms);
                 let owed = state.owed_to(from).collect();
-                (Message::Admit { asker, number, timeout_ms, owed }, Some(*recorded))
+                (TransactionMessage::Admit { asker, number, timeout_ms, owed }, Some(*recorded))
             }
-            Err(fault) => (Message::Refuse { asker, fault }, None),
+            Err(fault) => (TransactionMessage::Refuse { asker, fault }, None),
         };
         match proven == self.term() && recorded.is_some_and(|batch| self.outbox.is_applied(batch)) {
             true => self.outbox.send(from, id, producer, message),
@@ -395,45 +411,57 @@ impl Leader {
         &mut self,
         caller: Caller,
         EndRequest { id, producer: named, connection, commit, protocol, began }: EndRequest<'_>,
-        context: &mut Context<'_>,
+        context: &mut TransactionContext<'_>,
     ) {
         let may_be_late = protocol == Protocol::V1 && self.doubts(id, named, connection);
-        let verdict = self.ids.get_mut(id).ok_or(Fault::UnknownProducer).and_then(|live| {
-            let verdict = live.state.judge_end(named, commit, protocol)?;
-            let open_since = (live.state.phase == Phase::Ongoing).then_some(live.state.since);
-            if began.is_some() && began != open_since && verdict == Novelty::New {
-                return Err(Fault::WrongState);
-            }
-            if protocol == Protocol::V1 {
-                live.connection = Some(connection);
-            } else if live.state.has_committed_in_epoch() && live.connection != Some(connection) {
-                // A tool wants to abort a transaction that has committed meanwhile. The only valid
-                // abort without an open transaction here is that of a producer which has just
-                // changed to version 2, and that one comes over the producer's own connection.
-                return Err(Fault::WrongState);
-            }
-            // Refuse a request that may be stale. A client that still uses the connection retries.
-            if may_be_late { Err(Fault::Unproven) } else { Ok(verdict) }
-        });
+        let verdict =
+            self.ids.get_mut(id).ok_or(TransactionRefusal::UnknownProducer).and_then(|live| {
+                let verdict = live.state.judge_end(named, commit, protocol)?;
+                let open_since = (live.state.phase == Phase::Ongoing).then_some(live.state.since);
+                if began.is_some() && began != open_since && verdict == Novelty::New {
+                    return Err(TransactionRefusal::WrongState);
+                }
+                if protocol == Protocol::V1 {
+                    live.connection = Some(connection);
+                } else if live.state.has_committed_in_epoch() && live.connection != Some(connection)
+                {
+                    // A tool wants to abort a transaction that has committed meanwhile. The only
+                    // valid abort without an open transaction here is that of a producer which has
+                    // just changed to version 2, and that one comes over the producer's own
+                    // connection.
+                    return Err(TransactionRefusal::WrongState);
+                }
+                // Refuse a request that may be stale. A client that still uses the connection
+                // retries.
+                if may_be_late { Err(TransactionRefusal::Unproven) } else { Ok(verdict) }
+            });
         if verdict == Ok(Novelty::New) {
-            self.decide(id, End::Asked { commit, protocol }, context);
+            self.decide(id, EndDecision::Asked { commit, protocol }, context);
         }
-        let done = |_| Answer::Done(self.ids[id].state.producer);
-        self.outbox.then(Then::Answer(caller, verdict.map_or_else(Answer::Refused, done)));
+        let done = |_| TransactionAnswer::Done(self.ids[id].state.producer);
+        self.outbox.then(TransactionFollowUp::Answer(
+            caller,
+            verdict.map_or_else(TransactionAnswer::Refused, done),
+        ));
     }
 
     /// Ends the open transaction, if there is one, and raises the epoch if that kind of end does.
-    pub(super) fn decide(&mut self, id: &str, end: End, context: &mut Context<'_>) {
+    pub(super) fn decide(
+        &mut self,
+        id: &str,
+        end: EndDecision,
+        context: &mut TransactionContext<'_>,
+    ) {
         let Some(live) = self.ids.get_mut(id) else { return };
         let (mut producer, was_open) = (live.state.producer, live.state.phase == Phase::Ongoing);
-        let commit = matches!(end, End::Asked { commit: true, .. });
+        let commit = matches!(end, EndDecision::Asked { commit: true, .. });
         let (phase, rise) = match end {
-            End::Asked { .. } if commit => (Phase::Committed, Some(Rise::End)),
-            End::Asked { .. } => (Phase::Aborted, Some(Rise::End)),
-            End::Init { is_same } => (Phase::Empty, is_same.then_some(Rise::Init)),
-            End::Forced { .. } => (Phase::Aborted, Some(Rise::Forced)),
+            EndDecision::Asked { .. } if commit => (Phase::Committed, Some(Rise::End)),
+            EndDecision::Asked { .. } => (Phase::Aborted, Some(Rise::End)),
+            EndDecision::Init { is_same } => (Phase::Empty, is_same.then_some(Rise::Init)),
+            EndDecision::Forced { .. } => (Phase::Aborted, Some(Rise::Forced)),
         };
-        if !matches!(end, End::Asked { protocol: Protocol::V1, .. }) {
+        if !matches!(end, EndDecision::Asked { protocol: Protocol::V1, .. }) {
             live.raise(rise, context);
             producer.epoch = producer.epoch.saturating_add(1);
         }
@@ -451,11 +479,17 @@ impl Leader {
         };
         self.participant.tell_askers(outcome, &mut self.outbox);
         for group in others {
-            self.outbox.then_send(group, &live.id, producer, Message::Outcome { number, commit });
+            self.outbox.then_send(
+                group,
+                &live.id,
+                producer,
+                TransactionMessage::Outcome { number, commit },
+            );
         }
         if was_open {
-            let timed_out = end == End::Forced { timed_out: true };
-            self.outbox.then(Then::Step(Step::Count { commit, timed_out }));
+            let timed_out = end == EndDecision::Forced { timed_out: true };
+            self.outbox
+                .then(TransactionFollowUp::Step(TransactionStep::Count { commit, timed_out }));
         }
         self.timers.arm(live, context.now.time.after_ms(REPEAT_MS));
     }
@@ -481,14 +515,15 @@ impl Leader {
         producer: Producer,
         number: u64,
         abort: bool,
-        context: &mut Context<'_>,
+        context: &mut TransactionContext<'_>,
     ) {
         let state = self.ids.get(id).map(|live| &live.state);
-        let is_ours = |state: &&IdState| state.check(producer) != Err(Fault::UnknownProducer);
+        let is_ours =
+            |state: &&IdState| state.check(producer) != Err(TransactionRefusal::UnknownProducer);
         let last = state.filter(is_ours).filter(|state| state.number == number);
         if last.is_some_and(|state| state.groups.contains(&from)) {
             if abort {
-                self.decide(id, End::Forced { timed_out: false }, context);
+                self.decide(id, EndDecision::Forced { timed_out: false }, context);
             }
         } else if !state
             .is_some_and(|state| state.owed_to(from).any(|outcome| outcome.number == number))
@@ -497,7 +532,12 @@ impl Leader {
             // has ended it meanwhile, or the two journals were restored from different moments. In
             // the second case it would stay open for ever, so send an outcome.
             let commit = last.is_some_and(|state| state.phase == Phase::Committed);
-            self.outbox.then_send(from, id, producer, Message::Outcome { number, commit });
+            self.outbox.then_send(
+                from,
+                id,
+                producer,
+                TransactionMessage::Outcome { number, commit },
+            );
         }
     }
 }

@@ -5,12 +5,12 @@ use std::rc::Rc;
 
 use super::coordinator::LiveId;
 use super::id_state::Phase;
-use super::message::{Asker, Enrolment, Envelope, Message};
-use super::outbox::{Ending, Outbox, Sender, Step};
+use super::message::{Enrolment, Envelope, ParticipantRequestId, TransactionMessage};
+use super::outbox::{Ending, Sender, TransactionOutbox, TransactionStep};
 use super::participant::Participant;
-use super::store::Store;
+use super::store::TransactionStore;
 use super::timers::Timers;
-use super::words::{Answer, Caller, Outcome};
+use super::words::{Caller, Outcome, TransactionAnswer};
 use crate::replicated::Batch;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
@@ -22,12 +22,12 @@ const HANGS_AFTER_MS: i64 = 10_000;
 
 /// The state that only the leader has. It lives for one term.
 #[derive(Debug)]
-pub struct Leader {
+pub struct TransactionLeader {
     pub(super) ids: BTreeMap<Rc<str>, LiveId>,
     /// How many partitions and offset stores the open transactions of all ids have added.
     pub(super) parts: usize,
     pub(super) participant: Participant,
-    pub(super) outbox: Outbox,
+    pub(super) outbox: TransactionOutbox,
     pub(super) timers: Timers,
     /// The newest connection that was open while another node may have led. Requests over it, or
     /// over older connections, may be stale.
@@ -35,7 +35,7 @@ pub struct Leader {
 }
 
 /// The time, settings and resources that a leader's decisions depend on.
-pub struct Context<'a> {
+pub struct TransactionContext<'a> {
     pub now: Now,
     /// How long an unused id is kept.
     pub id_expiration_ms: i64,
@@ -72,22 +72,22 @@ pub struct Numbers {
     pub timed_out: u64,
 }
 
-impl Leader {
+impl TransactionLeader {
     /// Continues with the state that the last leader recorded. `written` has the producer ids of
     /// each partition's open transactions.
     pub fn recover(
         group: RaftGroupId,
         term: Term,
-        store: &Store,
+        store: &TransactionStore,
         written: impl Iterator<Item = (i64, PartitionKey)>,
         older_connections: Option<ConnectionId>,
         now: Now,
-    ) -> Leader {
-        let mut leader = Leader {
+    ) -> TransactionLeader {
+        let mut leader = TransactionLeader {
             ids: BTreeMap::new(),
             parts: 0,
             participant: Participant::recover(store, written, now),
-            outbox: Outbox::new(Sender {
+            outbox: TransactionOutbox::new(Sender {
                 group,
                 term,
                 messages: Vec::new(),
@@ -106,45 +106,70 @@ impl Leader {
     }
 
     /// Handles a message of another group's leader.
-    pub fn receive(&mut self, envelope: Envelope, context: &mut Context<'_>) {
+    pub fn receive(&mut self, envelope: Envelope, context: &mut TransactionContext<'_>) {
         if !self.outbox.has_room() {
             // The disk doesn't keep up. The sender repeats the message.
             return;
         }
         let Envelope { from, term, id, producer, message } = envelope;
         match message {
-            Message::Admit { asker, .. }
-            | Message::Refuse { asker, .. }
-            | Message::Partitions { asker, .. }
+            TransactionMessage::Admit { asker, .. }
+            | TransactionMessage::Refuse { asker, .. }
+            | TransactionMessage::Partitions { asker, .. }
                 if asker.term != self.term() => {}
-            Message::Enrol { .. } | Message::Inherit { .. } if context.is_disk_full => {}
-            Message::Enrol { caller, proven, protocol, parts } => {
+            TransactionMessage::Enrol { .. } | TransactionMessage::Inherit { .. }
+                if context.is_disk_full => {}
+            TransactionMessage::Enrol { caller, proven, protocol, parts } => {
                 let enrolment = Enrolment { id: &id, producer, protocol, parts: &parts };
                 let admitted = self.admit(from, &enrolment, context.now).map(drop);
-                self.tell_admission(from, Asker { term, caller }, proven, &id, producer, admitted);
+                self.tell_admission(
+                    from,
+                    ParticipantRequestId { term, caller },
+                    proven,
+                    &id,
+                    producer,
+                    admitted,
+                );
             }
-            Message::Inherit { caller, proven, number } => {
+            TransactionMessage::Inherit { caller, proven, number } => {
                 let admitted = self.admit_heir(from, &id, producer, number, context.now);
-                self.tell_admission(from, Asker { term, caller }, proven, &id, producer, admitted);
+                self.tell_admission(
+                    from,
+                    ParticipantRequestId { term, caller },
+                    proven,
+                    &id,
+                    producer,
+                    admitted,
+                );
             }
-            Message::Admit { asker, number, timeout_ms, owed } => {
+            TransactionMessage::Admit { asker, number, timeout_ms, owed } => {
                 owed.into_iter().for_each(|outcome| self.on_outcome(from, term, &id, outcome));
                 self.on_admit(term, producer.id, asker.caller, number, timeout_ms, context.now);
             }
-            Message::Refuse { asker, fault } => self.on_refuse(producer.id, asker.caller, fault),
-            Message::Outcome { number, commit } => {
+            TransactionMessage::Refuse { asker, fault } => {
+                self.on_refuse(producer.id, asker.caller, fault)
+            }
+            TransactionMessage::Outcome { number, commit } => {
                 self.on_outcome(from, term, &id, Outcome { producer, number, commit });
             }
-            Message::Confirm { number } => self.on_confirm(from, &id, producer.id, number),
-            Message::Remind { number, abort } => {
+            TransactionMessage::Confirm { number } => {
+                self.on_confirm(from, &id, producer.id, number)
+            }
+            TransactionMessage::Remind { number, abort } => {
                 self.on_remind(from, &id, producer, number, abort, context);
             }
-            Message::Describe { caller } => {
-                let (asker, keys) = (Asker { term, caller }, self.participant.written(producer.id));
-                self.outbox.send(from, &id, producer, Message::Partitions { asker, keys });
+            TransactionMessage::Describe { caller } => {
+                let (asker, keys) =
+                    (ParticipantRequestId { term, caller }, self.participant.written(producer.id));
+                self.outbox.send(
+                    from,
+                    &id,
+                    producer,
+                    TransactionMessage::Partitions { asker, keys },
+                );
             }
-            Message::Partitions { asker, keys } => {
-                self.outbox.answer(asker.caller, Answer::Partitions(producer.id, keys));
+            TransactionMessage::Partitions { asker, keys } => {
+                self.outbox.answer(asker.caller, TransactionAnswer::Partitions(producer.id, keys));
             }
         }
     }
@@ -154,7 +179,12 @@ impl Leader {
     pub fn describe(&mut self, caller: Caller, id: &str) -> usize {
         let Some(live) = self.ids.get(id) else { return 0 };
         for group in &live.state.groups {
-            self.outbox.send(*group, &live.id, live.state.producer, Message::Describe { caller });
+            self.outbox.send(
+                *group,
+                &live.id,
+                live.state.producer,
+                TransactionMessage::Describe { caller },
+            );
         }
         live.state.groups.len()
     }
@@ -172,13 +202,15 @@ impl Leader {
     pub fn applied(&mut self, batch: u64, counted: &mut Numbers) {
         while let Some(step) = self.outbox.next_step(batch) {
             match step {
-                Step::Send(to, envelope) => self.outbox.own.messages.push((to, envelope)),
-                Step::Await(id, waiter) => {
+                TransactionStep::Send(to, envelope) => {
+                    self.outbox.own.messages.push((to, envelope))
+                }
+                TransactionStep::Await(id, waiter) => {
                     let Some(live) = self.ids.get_mut(&id) else { continue };
                     live.waiters.push(waiter);
                     live.release_waiters(&mut self.outbox);
                 }
-                Step::Count { commit, timed_out } => {
+                TransactionStep::Count { commit, timed_out } => {
                     counted.committed += u64::from(commit);
                     counted.aborted += u64::from(!commit);
                     counted.timed_out += u64::from(timed_out);
@@ -188,7 +220,7 @@ impl Leader {
     }
 
     /// The answers that are due.
-    pub(crate) fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
+    pub(crate) fn take_answers(&mut self) -> Vec<(Caller, TransactionAnswer)> {
         self.outbox.take_answers()
     }
 
@@ -199,7 +231,7 @@ impl Leader {
 
     /// Returns the counters in `counted` together with the present gauges. `aborted_kept` stays as
     /// it is, since only the partitions know it.
-    pub fn numbers(&self, store: &Store, counted: Numbers, now: Wallclock) -> Numbers {
+    pub fn numbers(&self, store: &TransactionStore, counted: Numbers, now: Wallclock) -> Numbers {
         let states = || self.ids.values().map(|live| &live.state);
         let open = || states().filter(|state| state.phase == Phase::Ongoing);
         let overdue =

@@ -5,7 +5,9 @@
 
 use std::rc::Rc;
 
-use super::words::{Caller, Fault, Outcome, Part, Producer, Protocol, read_id};
+use super::words::{
+    Caller, Outcome, Producer, Protocol, TransactionPart, TransactionRefusal, read_id,
+};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_all, read_list};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
@@ -17,7 +19,7 @@ pub struct Envelope {
     pub term: Term,
     pub id: Rc<str>,
     pub producer: Producer,
-    pub message: Message,
+    pub message: TransactionMessage,
 }
 
 /// A producer's request to write to partitions or offsets of one Raft group in its transaction.
@@ -26,32 +28,32 @@ pub struct Enrolment<'a> {
     pub id: &'a str,
     pub producer: Producer,
     pub protocol: Protocol,
-    pub parts: &'a [Part],
+    pub parts: &'a [TransactionPart],
 }
 
 /// Identifies the participant's request that a coordinator's reply is for. It includes the term,
 /// since a `Caller` is only unique within one leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asker {
+pub struct ParticipantRequestId {
     pub term: Term,
     pub caller: Caller,
 }
 
 /// A message from one group's leader to another's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Message {
+pub enum TransactionMessage {
     /// To the coordinator: may the producer write to the sender's Raft group? `proven` is a term in
     /// which the coordinator is known to have led after the sender became leader, or 0.
-    Enrol { caller: Caller, proven: Term, protocol: Protocol, parts: Vec<Part> },
+    Enrol { caller: Caller, proven: Term, protocol: Protocol, parts: Vec<TransactionPart> },
     /// To the coordinator: a partition with records of this open transaction is moving here, so the
     /// outcome must come here, too. It is answered like `Enrol`, and begins no transaction.
     Inherit { caller: Caller, proven: Term, number: u64 },
     /// From the coordinator to a participant: the producer may write to the participant's Raft
     /// group, once the ends of the earlier transactions in `owed` are written there.
-    Admit { asker: Asker, number: u64, timeout_ms: u32, owed: Vec<Outcome> },
+    Admit { asker: ParticipantRequestId, number: u64, timeout_ms: u32, owed: Vec<Outcome> },
     /// From the coordinator to a participant: the producer may not write to the participant's Raft
     /// group.
-    Refuse { asker: Asker, fault: Fault },
+    Refuse { asker: ParticipantRequestId, fault: TransactionRefusal },
     /// To a participant: the transaction has ended.
     Outcome { number: u64, commit: bool },
     /// To the coordinator: the outcome of this transaction is durable in the sender's Raft group.
@@ -61,7 +63,7 @@ pub enum Message {
     /// To a participant: in which partitions does the open transaction have records?
     Describe { caller: Caller },
     /// To the coordinator: the answer to `Describe`.
-    Partitions { asker: Asker, keys: Vec<PartitionKey> },
+    Partitions { asker: ParticipantRequestId, keys: Vec<PartitionKey> },
 }
 
 impl Envelope {
@@ -82,75 +84,80 @@ impl Envelope {
                 term: Term(reader.u64()?),
                 id: read_id(reader)?,
                 producer: Producer::decode(reader)?,
-                message: Message::decode(reader)?,
+                message: TransactionMessage::decode(reader)?,
             })
         })
     }
 }
 
-impl Message {
+impl TransactionMessage {
     fn encode(&self, out: &mut Vec<u8>) {
         let mut begin = |kind: u8, numbers: &[u64]| {
             out.push(kind);
             numbers.iter().for_each(|number| out.extend(number.to_le_bytes()));
         };
         match self {
-            Message::Enrol { caller, proven, protocol, parts } => {
+            TransactionMessage::Enrol { caller, proven, protocol, parts } => {
                 begin(1, &[caller.0, proven.0]);
                 out.push((*protocol == Protocol::V2).into());
                 put_list(out, parts, |out, part| part.encode(out));
             }
-            Message::Admit { asker, number, timeout_ms, owed } => {
+            TransactionMessage::Admit { asker, number, timeout_ms, owed } => {
                 begin(2, &[asker.term.0, asker.caller.0, *number]);
                 out.extend(timeout_ms.to_le_bytes());
                 put_list(out, owed, |out, outcome| outcome.encode(out));
             }
-            Message::Refuse { asker, fault } => {
+            TransactionMessage::Refuse { asker, fault } => {
                 begin(3, &[asker.term.0, asker.caller.0]);
                 out.push(*fault as u8);
             }
-            Message::Outcome { number, commit } => {
+            TransactionMessage::Outcome { number, commit } => {
                 begin(4, &[*number]);
                 out.push((*commit).into());
             }
-            Message::Confirm { number } => begin(5, &[*number]),
-            Message::Remind { number, abort } => {
+            TransactionMessage::Confirm { number } => begin(5, &[*number]),
+            TransactionMessage::Remind { number, abort } => {
                 begin(6, &[*number]);
                 out.push((*abort).into());
             }
-            Message::Describe { caller } => begin(7, &[caller.0]),
-            Message::Partitions { asker, keys } => {
+            TransactionMessage::Describe { caller } => begin(7, &[caller.0]),
+            TransactionMessage::Partitions { asker, keys } => {
                 begin(8, &[asker.term.0, asker.caller.0]);
                 put_list(out, keys, |out, key| out.extend(key.0.to_le_bytes()));
             }
-            Message::Inherit { caller, proven, number } => begin(9, &[caller.0, proven.0, *number]),
+            TransactionMessage::Inherit { caller, proven, number } => {
+                begin(9, &[caller.0, proven.0, *number])
+            }
         }
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<Message, DecodeError> {
+    fn decode(reader: &mut Reader<'_>) -> Result<TransactionMessage, DecodeError> {
         Ok(match reader.u8()? {
-            1 => Message::Enrol {
+            1 => TransactionMessage::Enrol {
                 caller: Caller(reader.u64()?),
                 proven: Term(reader.u64()?),
                 protocol: if reader.boolean()? { Protocol::V2 } else { Protocol::V1 },
-                parts: read_list(reader, usize::MAX, Part::decode)?,
+                parts: read_list(reader, usize::MAX, TransactionPart::decode)?,
             },
-            2 => Message::Admit {
+            2 => TransactionMessage::Admit {
                 asker: read_asker(reader)?,
                 number: reader.u64()?,
                 timeout_ms: reader.u32()?,
                 owed: read_list(reader, usize::MAX, Outcome::decode)?,
             },
-            3 => Message::Refuse { asker: read_asker(reader)?, fault: Fault::decode(reader)? },
-            4 => Message::Outcome { number: reader.u64()?, commit: reader.boolean()? },
-            5 => Message::Confirm { number: reader.u64()? },
-            6 => Message::Remind { number: reader.u64()?, abort: reader.boolean()? },
-            7 => Message::Describe { caller: Caller(reader.u64()?) },
-            8 => Message::Partitions {
+            3 => TransactionMessage::Refuse {
+                asker: read_asker(reader)?,
+                fault: TransactionRefusal::decode(reader)?,
+            },
+            4 => TransactionMessage::Outcome { number: reader.u64()?, commit: reader.boolean()? },
+            5 => TransactionMessage::Confirm { number: reader.u64()? },
+            6 => TransactionMessage::Remind { number: reader.u64()?, abort: reader.boolean()? },
+            7 => TransactionMessage::Describe { caller: Caller(reader.u64()?) },
+            8 => TransactionMessage::Partitions {
                 asker: read_asker(reader)?,
                 keys: read_list(reader, usize::MAX, |reader| Ok(PartitionKey(reader.u32()?)))?,
             },
-            9 => Message::Inherit {
+            9 => TransactionMessage::Inherit {
                 caller: Caller(reader.u64()?),
                 proven: Term(reader.u64()?),
                 number: reader.u64()?,
@@ -160,6 +167,6 @@ impl Message {
     }
 }
 
-fn read_asker(reader: &mut Reader<'_>) -> Result<Asker, DecodeError> {
-    Ok(Asker { term: Term(reader.u64()?), caller: Caller(reader.u64()?) })
+fn read_asker(reader: &mut Reader<'_>) -> Result<ParticipantRequestId, DecodeError> {
+    Ok(ParticipantRequestId { term: Term(reader.u64()?), caller: Caller(reader.u64()?) })
 }

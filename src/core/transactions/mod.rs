@@ -9,8 +9,8 @@
 //!
 //! "Version 1" and "version 2" mean Kafka's `transaction.version`. Version 2 is KIP-890.
 //!
-//! Transactions are a replicated state machine ([`crate::replicated`]), with a [`Store`] and a
-//! [`Leader`]. The leader reports no decision before it is applied.
+//! Transactions are a replicated state machine ([`crate::replicated`]), with a [`TransactionStore`]
+//! and a [`TransactionLeader`]. The leader reports no decision before it is applied.
 //!
 //! - `words`: the small types that all others share
 //! - `id_state`: the state of a transactional id, and Kafka's rules for its requests
@@ -39,14 +39,16 @@ mod words;
 
 pub use coordinator::EndRequest;
 pub use id_state::{IdState, Phase};
-pub use leader::{Context, Leader, Numbers};
-pub use message::{Enrolment, Envelope, Message};
+pub use leader::{Numbers, TransactionContext, TransactionLeader};
+pub use message::{Enrolment, Envelope, TransactionMessage};
 pub use outbox::Ending;
 pub use participant::Pass;
-pub use record::{Opened, Record};
+pub use record::{Opened, TransactionRecord};
 pub use restore::{KnownEnds, fence_all};
-pub use store::{Store, StoredId};
-pub use words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
+pub use store::{StoredId, TransactionStore};
+pub use words::{
+    Caller, Outcome, Producer, Protocol, TransactionAnswer, TransactionPart, TransactionRefusal,
+};
 
 #[cfg(test)]
 mod tests;

@@ -3,17 +3,17 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use super::message::{Envelope, Message};
-use super::record::Record;
-use super::words::{Answer, Caller, Outcome, Producer};
+use super::message::{Envelope, TransactionMessage};
+use super::record::TransactionRecord;
+use super::words::{Caller, Outcome, Producer, TransactionAnswer};
 use crate::replicated;
 use hutong_protocol::limits::{MARKER_RUN_BYTES, TRANSACTION_ANSWERS_WAITING_MAX};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
 
-pub(super) type Then = replicated::Then<Answer, Step>;
-pub(super) type Outbox = replicated::Outbox<Answer, Step, Sender>;
+pub(super) type TransactionFollowUp = replicated::FollowUp<TransactionAnswer, TransactionStep>;
+pub(super) type TransactionOutbox = replicated::Outbox<TransactionAnswer, TransactionStep, Sender>;
 
 /// The markers of one transaction.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct Ending {
 
 /// The step that follows once a batch is applied.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum TransactionStep {
     Send(RaftGroupId, Envelope),
     /// Make the request wait until the participants have confirmed this id's earlier transactions.
     Await(Rc<str>, Waiter),
@@ -57,9 +57,9 @@ pub(super) struct Sender {
     pub endings: VecDeque<(u64, Ending)>,
 }
 
-impl Outbox {
+impl TransactionOutbox {
     /// Adds a record, and returns the number of its batch.
-    pub(super) fn record(&mut self, record: &Record) -> u64 {
+    pub(super) fn record(&mut self, record: &TransactionRecord) -> u64 {
         let batch = self.batch();
         record.encode(&mut batch.records);
         batch.number
@@ -68,10 +68,10 @@ impl Outbox {
     /// Ends a transaction in this Raft group, and returns the number of the batch. If this group is
     /// also the coordinator, its `decision` goes into the same batch as the markers. The two must
     /// commit together, because a coordinator doesn't track outcomes that it owes to itself.
-    pub(super) fn end(&mut self, decision: Option<&Record>, ending: Ending) -> u64 {
+    pub(super) fn end(&mut self, decision: Option<&TransactionRecord>, ending: Ending) -> u64 {
         let batch = self.batch();
         let Outcome { producer, commit, .. } = ending.outcome;
-        let ended = Record::Ended { producer_id: producer.id, commit };
+        let ended = TransactionRecord::Ended { producer_id: producer.id, commit };
         decision.into_iter().chain([&ended]).for_each(|record| record.encode(&mut batch.records));
         batch.partition_bytes += ending.partitions.len() * MARKER_RUN_BYTES;
         let number = batch.number;
@@ -84,7 +84,12 @@ impl Outbox {
         self.waiting() < TRANSACTION_ANSWERS_WAITING_MAX
     }
 
-    pub(super) fn envelope(&self, id: &Rc<str>, producer: Producer, message: Message) -> Envelope {
+    pub(super) fn envelope(
+        &self,
+        id: &Rc<str>,
+        producer: Producer,
+        message: TransactionMessage,
+    ) -> Envelope {
         Envelope { from: self.own.group, term: self.own.term, id: id.clone(), producer, message }
     }
 
@@ -94,7 +99,7 @@ impl Outbox {
         to: RaftGroupId,
         id: &Rc<str>,
         producer: Producer,
-        message: Message,
+        message: TransactionMessage,
     ) {
         let envelope = self.envelope(id, producer, message);
         self.own.messages.push((to, envelope));
@@ -106,8 +111,11 @@ impl Outbox {
         to: RaftGroupId,
         id: &Rc<str>,
         of: Producer,
-        message: Message,
+        message: TransactionMessage,
     ) {
-        self.then(Then::Step(Step::Send(to, self.envelope(id, of, message))));
+        self.then(TransactionFollowUp::Step(TransactionStep::Send(
+            to,
+            self.envelope(id, of, message),
+        )));
     }
 }

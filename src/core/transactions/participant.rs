@@ -4,8 +4,8 @@
 //! A participant remembers nothing of a transaction that has ended. Two rules keep a delayed
 //! `Admit` message from opening such a transaction again:
 //!
-//! - The message only counts as the answer to a `Question` that is still open. The question notes
-//!   each outcome that arrives meanwhile.
+//! - The message only counts as the answer to a `CoordinatorQuestion` that is still open. The
+//!   question notes each outcome that arrives meanwhile.
 //! - The message must come from a coordinator's leader that knows all earlier outcomes. See
 //!   [`CoordinatorTerm`].
 
@@ -14,13 +14,15 @@ use std::num::NonZeroU32;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::leader::Leader;
-use super::message::{Enrolment, Message};
-use super::outbox::{Ending, Outbox, Then};
-use super::record::{Opened, Record};
-use super::store::Store;
+use super::leader::TransactionLeader;
+use super::message::{Enrolment, TransactionMessage};
+use super::outbox::{Ending, TransactionFollowUp, TransactionOutbox};
+use super::record::{Opened, TransactionRecord};
+use super::store::TransactionStore;
 use super::timers::REPEAT_MS;
-use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
+use super::words::{
+    Caller, Outcome, Producer, Protocol, TransactionAnswer, TransactionPart, TransactionRefusal,
+};
 use hutong_protocol::limits::{
     OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS,
 };
@@ -48,22 +50,22 @@ impl Pass {
 
 #[derive(Debug, Default)]
 pub(super) struct Participant {
-    open: BTreeMap<i64, Open>,
-    /// The total number of partitions in all `Open::written`.
+    open: BTreeMap<i64, OpenTransaction>,
+    /// The total number of partitions in all `OpenTransaction::written`.
     written: usize,
     /// The unanswered messages to coordinators, by producer id and request.
-    questions: BTreeMap<(i64, Caller), Question>,
+    questions: BTreeMap<(i64, Caller), CoordinatorQuestion>,
     coordinators: BTreeMap<RaftGroupId, CoordinatorTerm>,
     /// When `look` must next repeat the unanswered messages.
     pub next_look: Option<Time>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenTransaction {
     opened: Opened,
     /// The partitions and offsets that the coordinator has confirmed as added, in transaction
     /// version 1.
-    added: BTreeSet<Part>,
+    added: BTreeSet<TransactionPart>,
     /// The partitions that have records of this transaction.
     written: BTreeSet<PartitionKey>,
     remind_at: Time,
@@ -73,18 +75,18 @@ struct Open {
 
 /// A message for a coordinator, which is repeated until it is answered.
 #[derive(Debug)]
-struct Question {
+struct CoordinatorQuestion {
     coordinator: RaftGroupId,
     id: Rc<str>,
     producer: Producer,
-    message: Message,
+    message: TransactionMessage,
     /// The number of the producer's last transaction that has ended since the question was asked.
     ended: u64,
     until: Time,
 }
 
-impl Question {
-    fn send(&self, outbox: &mut Outbox) {
+impl CoordinatorQuestion {
+    fn send(&self, outbox: &mut TransactionOutbox) {
         outbox.send(self.coordinator, &self.id, self.producer, self.message.clone());
     }
 }
@@ -101,7 +103,7 @@ struct CoordinatorTerm {
 
 impl Participant {
     pub(super) fn recover(
-        store: &Store,
+        store: &TransactionStore,
         written: impl Iterator<Item = (i64, PartitionKey)>,
         now: Now,
     ) -> Participant {
@@ -120,7 +122,7 @@ impl Participant {
     fn insert(&mut self, opened: Opened, now: Time, remind_ms: u32) {
         let (added, written, remind_at) =
             (BTreeSet::new(), BTreeSet::new(), now.after_ms(remind_ms));
-        let open = Open { opened, added, written, remind_at, admitted_at: None };
+        let open = OpenTransaction { opened, added, written, remind_at, admitted_at: None };
         self.open.insert(open.opened.producer.id, open);
         self.next_look.get_or_insert(now.after_ms(REPEAT_MS));
     }
@@ -138,24 +140,26 @@ impl Participant {
     }
 
     /// Notes an outcome in the questions about its producer, and answers operators who wait for it.
-    pub(super) fn tell_askers(&mut self, outcome: Outcome, outbox: &mut Outbox) {
+    pub(super) fn tell_askers(&mut self, outcome: Outcome, outbox: &mut TransactionOutbox) {
         let id = outcome.producer.id;
-        let awaited = Message::Remind { number: outcome.number, abort: true };
+        let awaited = TransactionMessage::Remind { number: outcome.number, abort: true };
         let all = (id, Caller(0))..=(id, Caller(u64::MAX));
         let answered = self.questions.extract_if(all, |_, question| {
             question.ended = question.ended.max(outcome.number);
             // Refuse a waiting request of version 1, or it could be admitted to the producer's next
             // transaction.
-            matches!(question.message, Message::Enrol { protocol: Protocol::V1, .. })
+            matches!(question.message, TransactionMessage::Enrol { protocol: Protocol::V1, .. })
                 || question.message == awaited
         });
         for ((_, caller), question) in answered {
             let answer = match outcome.commit {
-                _ if question.message != awaited => Answer::Refused(Fault::Busy),
-                true => Answer::Refused(Fault::WrongState),
-                false => Answer::Done(outcome.producer),
+                _ if question.message != awaited => {
+                    TransactionAnswer::Refused(TransactionRefusal::Busy)
+                }
+                true => TransactionAnswer::Refused(TransactionRefusal::WrongState),
+                false => TransactionAnswer::Done(outcome.producer),
             };
-            outbox.then(Then::Answer(caller, answer));
+            outbox.then(TransactionFollowUp::Answer(caller, answer));
         }
     }
 
@@ -181,20 +185,25 @@ impl Participant {
     }
 
     /// Repeats the open questions, and reminds coordinators of overdue transactions.
-    pub(super) fn look(&mut self, now: Time, outbox: &mut Outbox) {
+    pub(super) fn look(&mut self, now: Time, outbox: &mut TransactionOutbox) {
         self.questions.retain(|_, question| question.until > now);
         self.questions.values().for_each(|question| question.send(outbox));
         for open in self.open.values_mut().filter(|open| open.remind_at <= now) {
             open.remind_at = now.after_ms(REMIND_MS);
             let Opened { ref id, coordinator, producer, number, .. } = open.opened;
-            outbox.send(coordinator, id, producer, Message::Remind { number, abort: false });
+            outbox.send(
+                coordinator,
+                id,
+                producer,
+                TransactionMessage::Remind { number, abort: false },
+            );
         }
         let is_idle = self.questions.is_empty() && self.open.is_empty();
         self.next_look = (!is_idle).then(|| now.after_ms(REPEAT_MS));
     }
 }
 
-impl Leader {
+impl TransactionLeader {
     /// The number of the producer's open transaction and a `Pass` for its batches, if the
     /// transaction is already admitted to these partitions or offsets.
     pub fn admitted(&self, enrolment: &Enrolment<'_>) -> Option<(u64, Pass)> {
@@ -222,9 +231,16 @@ impl Leader {
         let parts = if protocol == Protocol::V1 { parts } else { &[] };
         if coordinator != self.outbox.own.group {
             let proven = self.participant.proven_term(coordinator);
-            let message = Message::Enrol { caller, proven, protocol, parts: parts.to_vec() };
-            let question =
-                Question { coordinator, id: id.into(), producer, message, ended: 0, until };
+            let message =
+                TransactionMessage::Enrol { caller, proven, protocol, parts: parts.to_vec() };
+            let question = CoordinatorQuestion {
+                coordinator,
+                id: id.into(),
+                producer,
+                message,
+                ended: 0,
+                until,
+            };
             self.ask(caller, question, now.time);
             return false;
         }
@@ -239,15 +255,16 @@ impl Leader {
                 true
             }
             Err(fault) => {
-                self.outbox.then(Then::Answer(caller, Answer::Refused(fault)));
+                self.outbox
+                    .then(TransactionFollowUp::Answer(caller, TransactionAnswer::Refused(fault)));
                 false
             }
         }
     }
 
     /// Asks to take part in a transaction that is open in a partition which is moving here. Once
-    /// that has worked, [`Leader::inherit_all`] can succeed. Nobody waits for an answer to
-    /// `caller`.
+    /// that has worked, [`TransactionLeader::inherit_all`] can succeed. Nobody waits for an answer
+    /// to `caller`.
     pub(crate) fn ask_to_inherit(&mut self, caller: Caller, other: &Opened, now: Now) {
         let Opened { ref id, coordinator, producer, number, .. } = *other;
         if self.participant.has_open(other) {
@@ -255,9 +272,10 @@ impl Leader {
         }
         if coordinator != self.outbox.own.group {
             let proven = self.participant.proven_term(coordinator);
-            let message = Message::Inherit { caller, proven, number };
+            let message = TransactionMessage::Inherit { caller, proven, number };
             let (id, until) = (id.clone(), now.time.after_ms(INHERIT_WAIT_MS));
-            let question = Question { coordinator, id, producer, message, ended: 0, until };
+            let question =
+                CoordinatorQuestion { coordinator, id, producer, message, ended: 0, until };
             self.ask(caller, question, now.time);
         } else if self.admit_heir(coordinator, id, producer, number, now).is_ok() {
             self.open(Opened { since: now.wallclock, ..other.clone() }, &[], now);
@@ -282,9 +300,13 @@ impl Leader {
         let Opened { id, coordinator, producer, number, .. } = open.opened.clone();
         if coordinator != self.outbox.own.group {
             // Claim no proven term, so that the coordinator must commit an entry before it answers.
-            let message = Message::Inherit { caller, proven: Term(0), number };
+            let message = TransactionMessage::Inherit { caller, proven: Term(0), number };
             let until = now.after_ms(INHERIT_WAIT_MS);
-            self.ask(caller, Question { coordinator, id, producer, message, ended: 0, until }, now);
+            self.ask(
+                caller,
+                CoordinatorQuestion { coordinator, id, producer, message, ended: 0, until },
+                now,
+            );
         }
     }
 
@@ -298,13 +320,13 @@ impl Leader {
         has_all
     }
 
-    fn ask(&mut self, caller: Caller, question: Question, now: Time) {
+    fn ask(&mut self, caller: Caller, question: CoordinatorQuestion, now: Time) {
         question.send(&mut self.outbox);
         self.participant.questions.insert((question.producer.id, caller), question);
         self.participant.next_look.get_or_insert(now.after_ms(REPEAT_MS));
     }
 
-    fn open(&mut self, opened: Opened, parts: &[Part], now: Now) {
+    fn open(&mut self, opened: Opened, parts: &[TransactionPart], now: Now) {
         let producer_id = opened.producer.id;
         let known = self.participant.open.get(&producer_id);
         let known = known.map(|open| (open.opened.producer, open.opened.number));
@@ -318,7 +340,7 @@ impl Leader {
             {
                 self.outbox.end(None, ending);
             }
-            self.outbox.record(&Record::Opened(opened.clone()));
+            self.outbox.record(&TransactionRecord::Opened(opened.clone()));
             let remind_ms = opened.timeout_ms.saturating_add(REMIND_MS);
             self.participant.insert(opened, now.time, remind_ms);
         }
@@ -338,7 +360,8 @@ impl Leader {
         now: Now,
     ) {
         let key = (producer_id, caller);
-        let Some(&Question { coordinator, ended, .. }) = self.participant.questions.get(&key)
+        let Some(&CoordinatorQuestion { coordinator, ended, .. }) =
+            self.participant.questions.get(&key)
         else {
             return;
         };
@@ -347,23 +370,29 @@ impl Leader {
         if coordinator_term < known.term || number <= ended {
             return;
         }
-        let Some(Question { id, producer, message, .. }) = self.participant.questions.remove(&key)
+        let Some(CoordinatorQuestion { id, producer, message, .. }) =
+            self.participant.questions.remove(&key)
         else {
             return;
         };
         let parts = match message {
-            Message::Enrol { parts, .. } => parts,
-            Message::Inherit { .. } => Vec::new(),
+            TransactionMessage::Enrol { parts, .. } => parts,
+            TransactionMessage::Inherit { .. } => Vec::new(),
             _ => return,
         };
         let since = now.wallclock;
         self.open(Opened { id, coordinator, producer, number, since, timeout_ms }, &parts, now);
-        self.outbox.answer(caller, Answer::Done(producer));
+        self.outbox.answer(caller, TransactionAnswer::Done(producer));
     }
 
-    pub(super) fn on_refuse(&mut self, producer_id: i64, caller: Caller, fault: Fault) {
+    pub(super) fn on_refuse(
+        &mut self,
+        producer_id: i64,
+        caller: Caller,
+        fault: TransactionRefusal,
+    ) {
         if self.participant.questions.remove(&(producer_id, caller)).is_some() {
-            self.outbox.answer(caller, Answer::Refused(fault));
+            self.outbox.answer(caller, TransactionAnswer::Refused(fault));
         }
     }
 
@@ -379,7 +408,7 @@ impl Leader {
             self.outbox.end(None, ending);
         }
         self.participant.tell_askers(outcome, &mut self.outbox);
-        let confirm = Message::Confirm { number: outcome.number };
+        let confirm = TransactionMessage::Confirm { number: outcome.number };
         self.outbox.then_send(coordinator, id, outcome.producer, confirm);
     }
 
@@ -393,18 +422,27 @@ impl Leader {
     ///
     /// # Errors
     /// If that producer has none in this group. Otherwise the caller gets an answer.
-    pub fn abort(&mut self, caller: Caller, named: Producer, now: Time) -> Result<(), Fault> {
-        let open = self.participant.open.get(&named.id).ok_or(Fault::WrongState)?;
+    pub fn abort(
+        &mut self,
+        caller: Caller,
+        named: Producer,
+        now: Time,
+    ) -> Result<(), TransactionRefusal> {
+        let open = self.participant.open.get(&named.id).ok_or(TransactionRefusal::WrongState)?;
         let Opened { id, coordinator, producer, number, .. } = open.opened.clone();
         if producer != named {
-            return Err(Fault::Fenced);
+            return Err(TransactionRefusal::Fenced);
         }
         if self.participant.questions.contains_key(&(named.id, caller)) {
             return Ok(());
         }
-        let message = Message::Remind { number, abort: true };
+        let message = TransactionMessage::Remind { number, abort: true };
         let until = now.after_ms(TRANSACTION_WAIT_MS);
-        self.ask(caller, Question { coordinator, id, producer, message, ended: 0, until }, now);
+        self.ask(
+            caller,
+            CoordinatorQuestion { coordinator, id, producer, message, ended: 0, until },
+            now,
+        );
         Ok(())
     }
 
@@ -412,14 +450,21 @@ impl Leader {
     ///
     /// # Errors
     /// If its transaction has ended, or has too many partitions.
-    pub fn may_write(&self, producer_id: i64, pass: Pass, key: PartitionKey) -> Result<(), Fault> {
+    pub fn may_write(
+        &self,
+        producer_id: i64,
+        pass: Pass,
+        key: PartitionKey,
+    ) -> Result<(), TransactionRefusal> {
         let open = self.participant.open.get(&producer_id);
-        let open = open.filter(|open| Pass::of(open.opened.number) == pass).ok_or(Fault::Fenced)?;
+        let open = open
+            .filter(|open| Pass::of(open.opened.number) == pass)
+            .ok_or(TransactionRefusal::Fenced)?;
         let is_first = !open.written.contains(&key);
         let is_full = open.written.len() >= TRANSACTION_PARTS_MAX
             || self.participant.written >= OPEN_TRANSACTION_PARTS_MAX;
         if is_first && is_full {
-            return Err(Fault::TooMany);
+            return Err(TransactionRefusal::TooMany);
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::id_state::{IdState, Phase, Rise};
-use super::words::{Outcome, Part, Producer, one_of, read_id};
+use super::words::{Outcome, Producer, TransactionPart, one_of, read_id};
 use hutong_protocol::model::codec::{
     DecodeError, Reader, put_list, put_option, put_text, read_all, read_list,
 };
@@ -12,12 +12,12 @@ use hutong_protocol::model::time::Wallclock;
 
 /// One change of a group's transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Record {
+pub enum TransactionRecord {
     /// At the coordinator: the new state of an id.
     Id { id: Rc<str>, state: IdState },
     /// At the coordinator: a client of transaction version 1 has added partitions or offsets to its
     /// open transaction.
-    Added { id: Rc<str>, parts: Vec<Part> },
+    Added { id: Rc<str>, parts: Vec<TransactionPart> },
     /// At the coordinator: an unused id is forgotten.
     Expired { id: Rc<str> },
     /// At a participant: a transaction may write from here on.
@@ -38,25 +38,25 @@ pub struct Opened {
     pub timeout_ms: u32,
 }
 
-impl Record {
+impl TransactionRecord {
     /// Appends the record's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Record::Id { id, state } => {
+            TransactionRecord::Id { id, state } => {
                 out.push(1);
                 put_text(out, id);
                 encode_state(state, out);
             }
-            Record::Added { id, parts } => {
+            TransactionRecord::Added { id, parts } => {
                 out.push(2);
                 put_text(out, id);
                 put_list(out, parts, |out, part| part.encode(out));
             }
-            Record::Expired { id } => {
+            TransactionRecord::Expired { id } => {
                 out.push(3);
                 put_text(out, id);
             }
-            Record::Opened(opened) => {
+            TransactionRecord::Opened(opened) => {
                 out.push(4);
                 put_text(out, &opened.id);
                 out.extend(opened.coordinator.0.to_le_bytes());
@@ -65,7 +65,7 @@ impl Record {
                 out.extend(opened.since.0.to_le_bytes());
                 out.extend(opened.timeout_ms.to_le_bytes());
             }
-            Record::Ended { producer_id, commit } => {
+            TransactionRecord::Ended { producer_id, commit } => {
                 out.push(5);
                 out.extend(producer_id.to_le_bytes());
                 out.push((*commit).into());
@@ -74,19 +74,21 @@ impl Record {
     }
 
     /// The records in `bytes`. An error is the last item.
-    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> {
-        read_all(bytes, Record::decode)
+    pub fn decode_all(
+        bytes: &[u8],
+    ) -> impl Iterator<Item = Result<TransactionRecord, DecodeError>> {
+        read_all(bytes, TransactionRecord::decode)
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
+    fn decode(reader: &mut Reader<'_>) -> Result<TransactionRecord, DecodeError> {
         Ok(match reader.u8()? {
-            1 => Record::Id { id: read_id(reader)?, state: decode_state(reader)? },
-            2 => Record::Added {
+            1 => TransactionRecord::Id { id: read_id(reader)?, state: decode_state(reader)? },
+            2 => TransactionRecord::Added {
                 id: read_id(reader)?,
-                parts: read_list(reader, usize::MAX, Part::decode)?,
+                parts: read_list(reader, usize::MAX, TransactionPart::decode)?,
             },
-            3 => Record::Expired { id: read_id(reader)? },
-            4 => Record::Opened(Opened {
+            3 => TransactionRecord::Expired { id: read_id(reader)? },
+            4 => TransactionRecord::Opened(Opened {
                 id: read_id(reader)?,
                 coordinator: RaftGroupId(reader.u32()?),
                 producer: Producer::decode(reader)?,
@@ -94,7 +96,7 @@ impl Record {
                 since: Wallclock(reader.i64()?),
                 timeout_ms: reader.u32()?,
             }),
-            5 => Record::Ended { producer_id: reader.i64()?, commit: reader.boolean()? },
+            5 => TransactionRecord::Ended { producer_id: reader.i64()?, commit: reader.boolean()? },
             tag => return Err(DecodeError::UnknownTag { what: "record about transactions", tag }),
         })
     }

@@ -10,8 +10,8 @@ use std::collections::btree_map::Entry;
 use std::rc::Rc;
 
 use super::id_state::{IdState, Phase};
-use super::record::{Opened, Record};
-use super::store::Store;
+use super::record::{Opened, TransactionRecord};
+use super::store::TransactionStore;
 use super::words::Outcome;
 use hutong_protocol::model::ids::RaftGroupId;
 
@@ -21,20 +21,22 @@ pub struct KnownEnds(BTreeMap<(i64, u64), bool>);
 
 impl KnownEnds {
     /// Notes the transaction outcomes in a Raft group's checkpoint.
-    pub(crate) fn note_store(&mut self, store: &Store) {
+    pub(crate) fn note_store(&mut self, store: &TransactionStore) {
         store.ids().for_each(|(_, stored)| self.note_state(&stored.state));
     }
 
     /// Notes the transaction outcomes in a record that is about to be applied to `store`.
-    pub(crate) fn note_record(&mut self, record: &Record, store: &Store) {
+    pub(crate) fn note_record(&mut self, record: &TransactionRecord, store: &TransactionStore) {
         match record {
-            Record::Id { state, .. } => self.note_state(state),
-            Record::Ended { producer_id, commit } => {
+            TransactionRecord::Id { state, .. } => self.note_state(state),
+            TransactionRecord::Ended { producer_id, commit } => {
                 if let Some(opened) = store.opened(*producer_id) {
                     self.note(*producer_id, opened.number, *commit);
                 }
             }
-            Record::Added { .. } | Record::Expired { .. } | Record::Opened(_) => {}
+            TransactionRecord::Added { .. }
+            | TransactionRecord::Expired { .. }
+            | TransactionRecord::Opened(_) => {}
         }
     }
 
@@ -67,7 +69,7 @@ impl KnownEnds {
 /// # Errors
 /// The error of `new_id`.
 pub fn fence_all<E>(
-    stores: &mut BTreeMap<RaftGroupId, &mut Store>,
+    stores: &mut BTreeMap<RaftGroupId, &mut TransactionStore>,
     ends: &KnownEnds,
     mut new_id: impl FnMut() -> Result<i64, E>,
 ) -> Result<(), E> {
@@ -96,7 +98,7 @@ pub fn fence_all<E>(
     for ((coordinator, id), mut state) in states {
         state.unconfirmed.sort_by_key(|(_, outcome)| outcome.number);
         if let Some(store) = stores.get_mut(&coordinator) {
-            store.apply(Record::Id { id, state });
+            store.apply(TransactionRecord::Id { id, state });
         }
     }
     Ok(())

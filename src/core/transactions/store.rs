@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::id_state::{IdState, Phase};
-use super::record::{Opened, Record};
-use super::words::Part;
+use super::record::{Opened, TransactionRecord};
+use super::words::TransactionPart;
 use crate::replicated;
 use hutong_protocol::model::codec::DecodeError;
 
 /// The ids whose coordinator a group is, and the transactions in which it takes part.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Store {
+pub struct TransactionStore {
     ids: BTreeMap<Rc<str>, StoredId>,
     open: BTreeMap<i64, Opened>,
 }
@@ -22,32 +22,32 @@ pub struct StoredId {
     pub state: IdState,
     /// The partitions and offsets that a client of transaction version 1 has added to the open
     /// transaction.
-    pub parts: Vec<Part>,
+    pub parts: Vec<TransactionPart>,
 }
 
-impl Store {
+impl TransactionStore {
     /// Applies the change that a record describes.
-    pub fn apply(&mut self, record: Record) {
+    pub fn apply(&mut self, record: TransactionRecord) {
         match record {
-            Record::Id { id, state } => match self.ids.get_mut(&id) {
+            TransactionRecord::Id { id, state } => match self.ids.get_mut(&id) {
                 Some(stored) if state.phase == Phase::Ongoing => stored.state = state,
                 Some(stored) => *stored = StoredId { state, parts: Vec::new() },
                 None => {
                     self.ids.insert(id, StoredId { state, parts: Vec::new() });
                 }
             },
-            Record::Added { id, parts } => {
+            TransactionRecord::Added { id, parts } => {
                 if let Some(stored) = self.ids.get_mut(&id) {
                     stored.parts.extend(parts);
                 }
             }
-            Record::Expired { id } => {
+            TransactionRecord::Expired { id } => {
                 self.ids.remove(&id);
             }
-            Record::Opened(opened) => {
+            TransactionRecord::Opened(opened) => {
                 self.open.insert(opened.producer.id, opened);
             }
-            Record::Ended { producer_id, .. } => {
+            TransactionRecord::Ended { producer_id, .. } => {
                 self.open.remove(&producer_id);
             }
         }
@@ -81,28 +81,28 @@ impl Store {
     /// Appends the store, as the records that lead to it.
     pub fn encode(&self, out: &mut Vec<u8>) {
         for (id, StoredId { state, parts }) in &self.ids {
-            Record::Id { id: id.clone(), state: state.clone() }.encode(out);
+            TransactionRecord::Id { id: id.clone(), state: state.clone() }.encode(out);
             if !parts.is_empty() {
-                Record::Added { id: id.clone(), parts: parts.clone() }.encode(out);
+                TransactionRecord::Added { id: id.clone(), parts: parts.clone() }.encode(out);
             }
         }
-        self.all_opened().for_each(|opened| Record::Opened(opened.clone()).encode(out));
+        self.all_opened().for_each(|opened| TransactionRecord::Opened(opened.clone()).encode(out));
     }
 
     /// Reads the store in `bytes`, which must contain nothing else.
     ///
     /// # Errors
     /// The bytes aren't a valid encoding of the store.
-    pub fn decode(bytes: &[u8]) -> Result<Store, DecodeError> {
-        let mut store = Store::default();
-        for record in Record::decode_all(bytes) {
+    pub fn decode(bytes: &[u8]) -> Result<TransactionStore, DecodeError> {
+        let mut store = TransactionStore::default();
+        for record in TransactionRecord::decode_all(bytes) {
             store.apply(record?);
         }
         Ok(store)
     }
 }
 
-impl replicated::Store for Store {
+impl replicated::Store for TransactionStore {
     fn is_empty(&self) -> bool {
         self.is_empty()
     }
@@ -112,6 +112,6 @@ impl replicated::Store for Store {
     }
 
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
-        Store::decode(bytes).map(|store| *self = store)
+        TransactionStore::decode(bytes).map(|store| *self = store)
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::id_state::Rise;
-use super::message::Asker;
+use super::message::ParticipantRequestId;
 use super::*;
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
@@ -13,7 +13,7 @@ const COORDINATOR: RaftGroupId = RaftGroupId(3);
 const KEY: FirstKey = FirstKey(9);
 const PRODUCER: Producer = Producer { id: 7, epoch: 2 };
 const OUTCOME: Outcome = Outcome { producer: PRODUCER, number: 4, commit: true };
-const ASKER: Asker = Asker { term: Term(1), caller: Caller(8) };
+const ASKER: ParticipantRequestId = ParticipantRequestId { term: Term(1), caller: Caller(8) };
 const ENROLMENT: Enrolment<'_> =
     Enrolment { id: "a", producer: PRODUCER, protocol: Protocol::V2, parts: &[] };
 
@@ -35,13 +35,13 @@ fn records_have_the_bytes_that_journals_hold() {
         since,
         timeout_ms: 5,
     };
-    let parts = vec![Part::Partition(KEY), Part::Offsets(COORDINATOR)];
+    let parts = vec![TransactionPart::Partition(KEY), TransactionPart::Offsets(COORDINATOR)];
     let records = [
-        Record::Id { id: id.clone(), state },
-        Record::Added { id: id.clone(), parts },
-        Record::Expired { id },
-        Record::Opened(opened),
-        Record::Ended { producer_id: 7, commit: true },
+        TransactionRecord::Id { id: id.clone(), state },
+        TransactionRecord::Added { id: id.clone(), parts },
+        TransactionRecord::Expired { id },
+        TransactionRecord::Opened(opened),
+        TransactionRecord::Ended { producer_id: 7, commit: true },
     ];
     let expected = [
         "01 0100000061 08000000000000000000 01 07000000000000000200 02 05000000 0000000000000000 \
@@ -57,28 +57,28 @@ fn records_have_the_bytes_that_journals_hold() {
         record.encode(&mut bytes);
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, expected.replace(' ', ""));
-        assert_eq!(Record::decode_all(&bytes).collect::<Vec<_>>(), [Ok(record)]);
-        assert!((1..bytes.len()).all(|end| Store::decode(&bytes[..end]).is_err()));
+        assert_eq!(TransactionRecord::decode_all(&bytes).collect::<Vec<_>>(), [Ok(record)]);
+        assert!((1..bytes.len()).all(|end| TransactionStore::decode(&bytes[..end]).is_err()));
     }
 }
 
-fn envelope(term: u64, message: Message) -> Envelope {
+fn envelope(term: u64, message: TransactionMessage) -> Envelope {
     Envelope { from: COORDINATOR, term: Term(term), id: "a".into(), producer: PRODUCER, message }
 }
 
 #[test]
 fn messages_are_read_as_they_were_written() {
-    let (caller, parts) = (ASKER.caller, vec![Part::Partition(KEY)]);
+    let (caller, parts) = (ASKER.caller, vec![TransactionPart::Partition(KEY)]);
     for message in [
-        Message::Enrol { caller, proven: Term(2), protocol: Protocol::V1, parts },
-        Message::Admit { asker: ASKER, number: 5, timeout_ms: 6, owed: vec![OUTCOME] },
-        Message::Refuse { asker: ASKER, fault: Fault::NotAdded },
-        Message::Outcome { number: 4, commit: true },
-        Message::Confirm { number: 4 },
-        Message::Remind { number: 4, abort: true },
-        Message::Describe { caller },
-        Message::Inherit { caller, proven: Term(2), number: 4 },
-        Message::Partitions { asker: ASKER, keys: vec![PartitionKey(KEY.0)] },
+        TransactionMessage::Enrol { caller, proven: Term(2), protocol: Protocol::V1, parts },
+        TransactionMessage::Admit { asker: ASKER, number: 5, timeout_ms: 6, owed: vec![OUTCOME] },
+        TransactionMessage::Refuse { asker: ASKER, fault: TransactionRefusal::NotAdded },
+        TransactionMessage::Outcome { number: 4, commit: true },
+        TransactionMessage::Confirm { number: 4 },
+        TransactionMessage::Remind { number: 4, abort: true },
+        TransactionMessage::Describe { caller },
+        TransactionMessage::Inherit { caller, proven: Term(2), number: 4 },
+        TransactionMessage::Partitions { asker: ASKER, keys: vec![PartitionKey(KEY.0)] },
     ] {
         let (envelope, mut bytes) = (envelope(2, message), Vec::new());
         envelope.encode(&mut bytes);
@@ -89,14 +89,21 @@ fn messages_are_read_as_they_were_written() {
     }
 }
 
-fn new_leader() -> Leader {
-    let store = Store::default();
-    Leader::recover(RaftGroupId(0), ASKER.term, &store, std::iter::empty(), None, Now::default())
+fn new_leader() -> TransactionLeader {
+    let store = TransactionStore::default();
+    TransactionLeader::recover(
+        RaftGroupId(0),
+        ASKER.term,
+        &store,
+        std::iter::empty(),
+        None,
+        Now::default(),
+    )
 }
 
-fn receive(leader: &mut Leader, envelope: Envelope) {
+fn receive(leader: &mut TransactionLeader, envelope: Envelope) {
     let (now, producer_id) = (Now::default(), &mut || None);
-    let mut context = Context {
+    let mut context = TransactionContext {
         now,
         id_expiration_ms: 1,
         confirmed_at: None,
@@ -121,26 +128,26 @@ fn opens(before: &[Envelope], after: &[Envelope]) -> bool {
 #[test]
 fn an_outdated_admission_opens_no_transaction() {
     let admit = |term, number, asker| {
-        envelope(term, Message::Admit { asker, number, timeout_ms: 1, owed: Vec::new() })
+        envelope(term, TransactionMessage::Admit { asker, number, timeout_ms: 1, owed: Vec::new() })
     };
-    let outcome = || envelope(2, Message::Outcome { number: 4, commit: false });
+    let outcome = || envelope(2, TransactionMessage::Outcome { number: 4, commit: false });
     assert!(opens(&[outcome()], &[outcome(), admit(2, 5, ASKER), outcome()]));
     assert!(!opens(&[], &[outcome(), admit(2, 4, ASKER)]), "it was overtaken");
     assert!(!opens(&[], &[admit(2, 4, ASKER), outcome(), admit(2, 4, ASKER)]), "it is repeated");
     assert!(!opens(&[outcome()], &[admit(1, 4, ASKER)]), "its sender is deposed");
-    let earlier = Asker { term: Term(0), ..ASKER };
+    let earlier = ParticipantRequestId { term: Term(0), ..ASKER };
     assert!(!opens(&[], &[admit(2, 4, earlier)]), "it is for an earlier leader");
 }
 
 #[test]
 fn a_coordinator_aborts_an_unknown_transaction_once_it_has_proven_to_lead() {
     let mut coordinator = new_leader();
-    receive(&mut coordinator, envelope(2, Message::Remind { number: 4, abort: false }));
+    receive(&mut coordinator, envelope(2, TransactionMessage::Remind { number: 4, abort: false }));
     assert_eq!(coordinator.take_messages(), []);
     let (batch, _) = coordinator.take_batch().expect("an empty batch is appended");
     coordinator.applied(batch.number, &mut Numbers::default());
     assert_eq!(
         coordinator.take_messages()[0].1.message,
-        Message::Outcome { number: 4, commit: false }
+        TransactionMessage::Outcome { number: 4, commit: false }
     );
 }

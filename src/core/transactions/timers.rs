@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::coordinator::{End, LiveId};
+use super::coordinator::{EndDecision, LiveId};
 use super::id_state::Phase;
-use super::leader::{Context, Leader};
-use super::message::Message;
-use super::record::Record;
+use super::leader::{TransactionContext, TransactionLeader};
+use super::message::TransactionMessage;
+use super::record::TransactionRecord;
 use super::store::StoredId;
 use hutong_protocol::limits::{RETENTION_INTERVAL, TRANSACTION_TIMERS_PER_TURN_MAX};
 use hutong_protocol::model::time::{Now, Time};
@@ -76,7 +76,7 @@ impl Timers {
     }
 }
 
-impl Leader {
+impl TransactionLeader {
     /// Takes over an id from the last leader.
     pub(super) fn inherit(&mut self, id: &Rc<str>, stored: &StoredId, now: Now) {
         let mut live = LiveId::new(id.clone(), stored.state.clone(), now);
@@ -110,7 +110,7 @@ impl Leader {
     }
 
     /// Runs the timers that are due, up to a limit for each turn.
-    pub fn expire(&mut self, context: &mut Context<'_>) {
+    pub fn expire(&mut self, context: &mut TransactionContext<'_>) {
         let now = context.now.time;
         if self.timers.id_expiration_ms != context.id_expiration_ms {
             self.timers.id_expiration_ms = context.id_expiration_ms;
@@ -128,7 +128,7 @@ impl Leader {
         }
     }
 
-    fn on_timer(&mut self, id: Rc<str>, context: &mut Context<'_>) {
+    fn on_timer(&mut self, id: Rc<str>, context: &mut TransactionContext<'_>) {
         let Some(live) = self.ids.get_mut(&id) else { return };
         let (now, deadline) = (context.now.time, self.timers.deadline(live));
         live.clock.timer = Time::NEVER;
@@ -144,7 +144,8 @@ impl Leader {
         for (to, outcome) in
             live.state.unconfirmed.iter().filter(|(_, outcome)| outcome.number <= old)
         {
-            let message = Message::Outcome { number: outcome.number, commit: outcome.commit };
+            let message =
+                TransactionMessage::Outcome { number: outcome.number, commit: outcome.commit };
             if is_durable {
                 self.outbox.send(*to, &id, outcome.producer, message);
             } else if self.outbox.has_room() {
@@ -152,11 +153,11 @@ impl Leader {
             }
         }
         if deadline <= now && is_open {
-            return self.decide(&id, End::Forced { timed_out: true }, context);
+            return self.decide(&id, EndDecision::Forced { timed_out: true }, context);
         }
         if Some(deadline) <= context.confirmed_at && owes == 0 {
             self.ids.remove(&id);
-            self.outbox.record(&Record::Expired { id });
+            self.outbox.record(&TransactionRecord::Expired { id });
             return;
         }
         if live.has_new_confirmation {

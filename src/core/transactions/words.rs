@@ -25,7 +25,7 @@ pub enum Protocol {
 
 /// A partition or a store of offsets that a transaction can write to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum TransactionPart {
     Partition(FirstKey),
     /// The offsets of the consumer groups that this Raft group stores.
     Offsets(RaftGroupId),
@@ -44,7 +44,7 @@ pub struct Outcome {
 
 /// Why a request is refused. The numbers are sent between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum TransactionRefusal {
     /// The transactional id is unknown, or has another producer id.
     UnknownProducer = 1,
     /// The epoch isn't the present one.
@@ -64,10 +64,10 @@ pub enum Fault {
 
 /// A leader's answer to a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum TransactionAnswer {
     /// The request has succeeded, and the client goes on as this producer.
     Done(Producer),
-    Refused(Fault),
+    Refused(TransactionRefusal),
     /// The partitions of one group in which a producer's open transaction has records.
     Partitions(i64, Vec<PartitionKey>),
 }
@@ -83,20 +83,20 @@ impl Producer {
     }
 }
 
-impl Part {
+impl TransactionPart {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let (kind, number) = match self {
-            Part::Partition(key) => (0, key.0),
-            Part::Offsets(group) => (1, group.0),
+            TransactionPart::Partition(key) => (0, key.0),
+            TransactionPart::Offsets(group) => (1, group.0),
         };
         out.push(kind);
         out.extend(number.to_le_bytes());
     }
 
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Part, DecodeError> {
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<TransactionPart, DecodeError> {
         Ok(match reader.boolean()? {
-            false => Part::Partition(FirstKey(reader.u32()?)),
-            true => Part::Offsets(RaftGroupId(reader.u32()?)),
+            false => TransactionPart::Partition(FirstKey(reader.u32()?)),
+            true => TransactionPart::Offsets(RaftGroupId(reader.u32()?)),
         })
     }
 }
@@ -114,9 +114,11 @@ impl Outcome {
     }
 }
 
-impl Fault {
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Fault, DecodeError> {
-        use Fault::{Busy, Fenced, NotAdded, TooMany, UnknownProducer, Unproven, WrongState};
+impl TransactionRefusal {
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<TransactionRefusal, DecodeError> {
+        use TransactionRefusal::{
+            Busy, Fenced, NotAdded, TooMany, UnknownProducer, Unproven, WrongState,
+        };
         let all = [UnknownProducer, Fenced, WrongState, NotAdded, TooMany, Busy, Unproven];
         one_of(reader, "fault", &all, |fault| fault as u8)
     }

@@ -31,18 +31,18 @@ const DATE_MS_MAX: i64 = 253_402_300_799_999;
 /// The handle of the thread that writes the audit log.
 #[derive(Clone, Debug)]
 pub(super) struct AuditLog {
-    jobs: flume::Sender<Job>,
-    shared: Arc<Shared>,
+    jobs: flume::Sender<AuditTask>,
+    shared: Arc<AuditSignals>,
 }
 
 /// The signals that must reach the audit log's thread even while its queue is full.
 #[derive(Debug, Default)]
-struct Shared {
+struct AuditSignals {
     lost: AtomicU64,
     must_reopen: AtomicBool,
 }
 
-enum Job {
+enum AuditTask {
     Write(Box<AuditEvent>),
     Wake,
     Flush(flume::Sender<()>),
@@ -56,15 +56,15 @@ impl AuditLog {
         Ok(log)
     }
 
-    fn new(target: AuditTarget, node: NodeId) -> Result<(AuditLog, Writer)> {
+    fn new(target: AuditTarget, node: NodeId) -> Result<(AuditLog, AuditWriter)> {
         let file = open(&target)?;
         let (sender, jobs) = flume::bounded(AUDIT_EVENTS_MAX);
-        let (shared, clock) = (Arc::<Shared>::default(), Clock::start());
+        let (shared, clock) = (Arc::<AuditSignals>::default(), Clock::start());
         let log = AuditLog { jobs: sender, shared: shared.clone() };
         let warnings = WarningLimiter::new(clock);
         Ok((
             log,
-            Writer {
+            AuditWriter {
                 jobs,
                 shared,
                 target,
@@ -79,7 +79,7 @@ impl AuditLog {
     }
 
     pub fn write(&self, event: Box<AuditEvent>) {
-        if self.jobs.try_send(Job::Write(event)).is_err() {
+        if self.jobs.try_send(AuditTask::Write(event)).is_err() {
             self.shared.lost.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -87,13 +87,14 @@ impl AuditLog {
     pub fn reopen(&self) {
         self.shared.must_reopen.store(true, Ordering::SeqCst);
         // With a full queue the thread is awake already.
-        let _ = self.jobs.try_send(Job::Wake);
+        let _ = self.jobs.try_send(AuditTask::Wake);
     }
 
     pub fn flush(&self) {
         let by = Instant::now() + FLUSH_TIMEOUT;
         let (done, wait) = flume::bounded(1);
-        if self.jobs.send_deadline(Job::Flush(done), by).is_err() || wait.recv_deadline(by).is_err()
+        if self.jobs.send_deadline(AuditTask::Flush(done), by).is_err()
+            || wait.recv_deadline(by).is_err()
         {
             tracing::warn!("the audit log is stuck: its last lines may be lost");
         }
@@ -105,9 +106,9 @@ impl AuditLog {
 }
 
 /// The state of the thread that writes the audit log.
-struct Writer {
-    jobs: flume::Receiver<Job>,
-    shared: Arc<Shared>,
+struct AuditWriter {
+    jobs: flume::Receiver<AuditTask>,
+    shared: Arc<AuditSignals>,
     target: AuditTarget,
     file: File,
     node: NodeId,
@@ -119,7 +120,7 @@ struct Writer {
     is_torn: bool,
 }
 
-impl Writer {
+impl AuditWriter {
     fn run(mut self) {
         while let Ok(job) = self.jobs.recv() {
             if self.shared.must_reopen.swap(false, Ordering::SeqCst) {
@@ -130,14 +131,14 @@ impl Writer {
             }
             self.tell_of_lost();
             match job {
-                Job::Write(event) => {
+                AuditTask::Write(event) => {
                     if let Err(error) = self.write(&event) {
                         self.shared.lost.fetch_add(1, Ordering::Relaxed);
                         self.warnings.say(|| format!("can't write the audit log: {error}"));
                     }
                 }
-                Job::Wake => {}
-                Job::Flush(done) => {
+                AuditTask::Wake => {}
+                AuditTask::Flush(done) => {
                     // A pipe or a terminal can't be synced.
                     let _ = self.file.sync_data();
                     let _ = done.send(());
@@ -193,7 +194,7 @@ fn open(target: &AuditTarget) -> Result<File> {
 
 fn json(event: &AuditEvent, node: NodeId) -> String {
     #[derive(Serialize)]
-    struct Line<'a> {
+    struct AuditLine<'a> {
         time: String,
         audit: &'a str,
         node: u32,
@@ -206,7 +207,7 @@ fn json(event: &AuditEvent, node: NodeId) -> String {
         reason: Option<&'a str>,
         count: u64,
     }
-    let line = Line {
+    let line = AuditLine {
         time: utc(event.at),
         audit: event.kind,
         node: node.0,
@@ -259,7 +260,7 @@ mod tests {
     }
 
     /// The lines of a log whose writer only begins after `fill`.
-    fn lines_after(fill: impl FnOnce(&AuditLog, &mut Writer)) -> Vec<Value> {
+    fn lines_after(fill: impl FnOnce(&AuditLog, &mut AuditWriter)) -> Vec<Value> {
         let dir = TempDir::default();
         let path = dir.join("file");
         let (log, mut writer) = AuditLog::new(AuditTarget::File(path.clone()), NodeId(1)).unwrap();

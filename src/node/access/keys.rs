@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use flume::RecvTimeoutError;
 
-use super::logins::Asker;
+use super::logins::LoginAsker;
 use crate::config::ConfigError;
 use crate::config::security::{KeySource, Oauth};
 use hutong_protocol::model::text;
@@ -40,13 +40,13 @@ const NO_KEYS: &str = "it has no key for signatures by RSA, P-256, P-384 or Ed25
 /// The identity provider's current keys, and the handle of the thread that renews them.
 #[derive(Clone, Debug)]
 pub(super) struct Keys {
-    shared: Arc<Shared>,
+    shared: Arc<KeyState>,
     /// Asks for a read, with the login that waits for it.
-    wishes: flume::Sender<Option<Waiting>>,
+    wishes: flume::Sender<Option<WaitingLogin>>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct KeyState {
     rules: TokenRules,
     set: Mutex<KeySet>,
     has_waiting: AtomicBool,
@@ -54,8 +54,8 @@ struct Shared {
 }
 
 /// A login whose key was unknown.
-struct Waiting {
-    asker: Asker,
+struct WaitingLogin {
+    asker: LoginAsker,
     token: Secret,
     now: Wallclock,
 }
@@ -79,7 +79,7 @@ impl Keys {
             }
         }
         let (keys, wishes) = Keys::new(rules, set);
-        let reader = Reader { source, shared: keys.shared.clone(), last: None };
+        let reader = KeyReader { source, shared: keys.shared.clone(), last: None };
         let thread = std::thread::Builder::new().name("oauth-keys".into());
         thread
             .spawn(move || reader.run(|period| wishes.recv_timeout(period)))
@@ -87,15 +87,15 @@ impl Keys {
         Ok(keys)
     }
 
-    fn new(rules: TokenRules, set: KeySet) -> (Keys, flume::Receiver<Option<Waiting>>) {
+    fn new(rules: TokenRules, set: KeySet) -> (Keys, flume::Receiver<Option<WaitingLogin>>) {
         let shared =
-            Shared { rules, set: set.into(), has_waiting: false.into(), failures: 0.into() };
+            KeyState { rules, set: set.into(), has_waiting: false.into(), failures: 0.into() };
         let (wishes, receiver) = flume::unbounded();
         (Keys { shared: Arc::new(shared), wishes }, receiver)
     }
 
     /// Checks a token, and answers now or after the next read.
-    pub fn check(&self, asker: Asker, token: Secret, now: Wallclock) {
+    pub fn check(&self, asker: LoginAsker, token: Secret, now: Wallclock) {
         match self.shared.check(&token, now) {
             Ok(verdict) => asker.answer(verdict),
             Err(UnknownKey) if self.shared.has_waiting.swap(true, Ordering::SeqCst) => {
@@ -105,7 +105,7 @@ impl Keys {
             Err(UnknownKey) => {
                 // Sending can't fail, since the thread that reads the keys runs as long as there is
                 // a sender.
-                let _ = self.wishes.send(Some(Waiting { asker, token, now }));
+                let _ = self.wishes.send(Some(WaitingLogin { asker, token, now }));
             }
         }
     }
@@ -121,7 +121,7 @@ impl Keys {
     }
 }
 
-impl Shared {
+impl KeyState {
     fn set(&self) -> MutexGuard<'_, KeySet> {
         self.set.lock().expect("a panic ends the process")
     }
@@ -132,19 +132,19 @@ impl Shared {
 }
 
 /// The state of the thread that reads the identity provider's keys.
-struct Reader {
+struct KeyReader {
     source: KeySource,
-    shared: Arc<Shared>,
+    shared: Arc<KeyState>,
     /// The text of the last read, if that has worked.
     last: Option<String>,
 }
 
-impl Reader {
+impl KeyReader {
     /// Renews the keys for as long as the node runs. `next_wish` waits for a request to read them,
     /// up to the given timeout.
     fn run(
         mut self,
-        mut next_wish: impl FnMut(Duration) -> Result<Option<Waiting>, RecvTimeoutError>,
+        mut next_wish: impl FnMut(Duration) -> Result<Option<WaitingLogin>, RecvTimeoutError>,
     ) {
         let mut pause_ends = Instant::now();
         self.renew();
@@ -192,7 +192,7 @@ impl Reader {
         }
     }
 
-    fn answer(&self, Waiting { asker, token, now }: Waiting) {
+    fn answer(&self, WaitingLogin { asker, token, now }: WaitingLogin) {
         let verdict = self.shared.check(&token, now).unwrap_or_else(|UnknownKey| match self.last {
             Some(_) => {
                 LoginResult::Refused("the token names no key of the identity provider".into())

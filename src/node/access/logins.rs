@@ -10,12 +10,12 @@ use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::security::check::{LoginCheck, LoginResult, check_password};
 
 /// The connection that waits for a verdict, and the mailbox of its shard.
-pub(super) struct Asker {
+pub(super) struct LoginAsker {
     pub connection: ConnectionId,
     pub mailbox: Mailbox,
 }
 
-impl Asker {
+impl LoginAsker {
     pub fn answer(self, verdict: LoginResult) {
         // A shard that no longer receives messages has stopped.
         let checked = ShardMail::LoginChecked { connection: self.connection, verdict };
@@ -25,7 +25,7 @@ impl Asker {
 
 /// A password or a token that waits to be checked.
 struct QueuedLogin {
-    asker: Asker,
+    asker: LoginAsker,
     check: Box<LoginCheck>,
 }
 
@@ -60,7 +60,7 @@ impl Logins {
         Ok(Logins(sender))
     }
 
-    pub fn check(&self, asker: Asker, check: Box<LoginCheck>) {
+    pub fn check(&self, asker: LoginAsker, check: Box<LoginCheck>) {
         // Sending can't fail, since the thread that checks logins runs as long as there is a
         // sender.
         let _ = self.0.send(QueuedLogin { asker, check });

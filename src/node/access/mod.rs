@@ -41,7 +41,7 @@ use acl_mark::AclMark;
 use audit_log::AuditLog;
 use handshakes::Handshakes;
 use keys::Keys;
-use logins::{Asker, Logins};
+use logins::{LoginAsker, Logins};
 
 /// The security state that the shards, the metrics and the signal thread of a node share.
 #[derive(Clone, Debug, Default)]
@@ -119,7 +119,7 @@ impl AccessHelpers {
         check: Box<LoginCheck>,
         mailbox: Mailbox,
     ) {
-        let asker = Asker { connection, mailbox };
+        let asker = LoginAsker { connection, mailbox };
         match &self.logins {
             Some(logins) => logins.check(asker, check),
             None => asker.answer(LoginResult::Refused("no listener has this mechanism".into())),

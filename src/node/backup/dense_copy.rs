@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use super::dense_file::{Original, copy_file, directory_with_dead_extents};
-use super::live_source::Pace;
-use super::source::{self, OpenFile, Source, without_time};
-use super::target::Room;
+use super::live_source::CopyPace;
+use super::source::{self, NodeFiles, OpenFile, without_time};
+use super::target::CopyRoom;
 use crate::data_dir::{dense_path, remove_if_there, unless_gone};
 use hutong_core::dense::Block;
-use hutong_core::shard::boundary::files::{GroupFile, Identity};
+use hutong_core::shard::boundary::files::{FileIdentity, GroupFile};
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 
 /// For how long a group's dense files are listed again, to get two equal listings in a row.
@@ -24,13 +24,13 @@ const LISTING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The dense files of a group, each with its inode, size and modification time. A file's number
 /// alone doesn't identify it, since a node may reuse numbers after a restart.
-pub(super) type Listing = BTreeMap<DenseId, Identity>;
+pub(super) type Listing = BTreeMap<DenseId, FileIdentity>;
 
 /// The progress of copying one Raft group's dense files into a backup.
 pub(crate) struct DenseCopy {
-    from: Rc<dyn Source>,
+    from: Rc<dyn NodeFiles>,
     group: RaftGroupId,
-    room: Room,
+    room: CopyRoom,
     copied: Listing,
     /// The damaged blocks of each copied file. They do no harm if their records are no longer live.
     rotten: BTreeMap<DenseId, Vec<(PartitionKey, Block)>>,
@@ -42,7 +42,7 @@ pub(crate) struct DenseCopy {
 
 impl DenseCopy {
     /// Prepares to copy the dense files of a group.
-    pub fn new(from: Rc<dyn Source>, group: RaftGroupId, room: Room) -> DenseCopy {
+    pub fn new(from: Rc<dyn NodeFiles>, group: RaftGroupId, room: CopyRoom) -> DenseCopy {
         DenseCopy {
             from,
             group,
@@ -73,7 +73,7 @@ impl DenseCopy {
     ///
     /// # Errors
     /// If a file can't be read or written.
-    pub(crate) fn catch_up(&mut self, pace: &mut Pace<'_>) -> Result<u64> {
+    pub(crate) fn catch_up(&mut self, pace: &mut CopyPace<'_>) -> Result<u64> {
         self.wanted = self.list()?;
         self.recognise_erased();
         self.remove_unwanted()?;
@@ -106,7 +106,7 @@ impl DenseCopy {
             // A listing that runs during a merge may miss both the merged file and the files that
             // it replaces. So the files are listed until two listings in a row are equal.
             let again = self.list()?;
-            let lasting = |(id, identity): (&DenseId, &Identity)| (*id, without_time(identity));
+            let lasting = |(id, identity): (&DenseId, &FileIdentity)| (*id, without_time(identity));
             if again.iter().map(lasting).eq(self.wanted.iter().map(lasting)) {
                 return Ok(again != before);
             }
@@ -121,7 +121,7 @@ impl DenseCopy {
 
     /// Copies the files that `hold` has opened, and removes the copies of files that the node has
     /// replaced.
-    pub fn finish(&mut self, pace: &mut Pace<'_>) -> Result<()> {
+    pub fn finish(&mut self, pace: &mut CopyPace<'_>) -> Result<()> {
         self.remove_unwanted()?;
         for (id, file) in std::mem::take(&mut self.held) {
             self.copy(id, &*file, pace)?;
@@ -133,7 +133,7 @@ impl DenseCopy {
     /// blocks.
     pub(super) fn finish_by(
         &mut self,
-        mut copy: impl FnMut(&Original<'_>, Identity) -> Result<Vec<(PartitionKey, Block)>>,
+        mut copy: impl FnMut(&Original<'_>, FileIdentity) -> Result<Vec<(PartitionKey, Block)>>,
     ) -> Result<()> {
         for (id, file) in std::mem::take(&mut self.held) {
             let identity @ [_, bytes, _] = self.wanted[&id];
@@ -198,7 +198,7 @@ impl DenseCopy {
         format!("can't read dense file {id} of Raft group {} of {}", self.group, self.from)
     }
 
-    fn copy(&mut self, id: DenseId, file: &dyn OpenFile, pace: &mut Pace<'_>) -> Result<u64> {
+    fn copy(&mut self, id: DenseId, file: &dyn OpenFile, pace: &mut CopyPace<'_>) -> Result<u64> {
         let identity @ [_, bytes, _] = file.identity().with_context(|| self.unreadable(id))?;
         // A file of this name may be a hard link into an earlier backup, and must not be
         // overwritten.

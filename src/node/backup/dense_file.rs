@@ -6,9 +6,9 @@ use std::os::unix::fs::FileExt;
 
 use anyhow::{Context, Result};
 
-use super::live_source::{PIECE_BYTES, Pace, read_paced};
-use super::source::{OpenFile, Source};
-use super::target::Room;
+use super::live_source::{CopyPace, PIECE_BYTES, read_paced};
+use super::source::{NodeFiles, OpenFile};
+use super::target::CopyRoom;
 use crate::data_dir::dense_path;
 use crate::disk::failure::is_bad_sector;
 use crate::os::aligned::{AlignedMemory, open_direct};
@@ -21,7 +21,7 @@ use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 pub(crate) struct Original<'a> {
     pub group: RaftGroupId,
     pub id: DenseId,
-    pub from: &'a dyn Source,
+    pub from: &'a dyn NodeFiles,
     pub file: &'a dyn OpenFile,
     pub bytes: u64,
 }
@@ -38,7 +38,7 @@ impl Original<'_> {
         at: u64,
         into: &mut [u8],
         piece: &mut AlignedMemory,
-        pace: &mut Pace<'_>,
+        pace: &mut CopyPace<'_>,
     ) -> Result<()> {
         let read = |at, into: &mut [u8]| read_paced(self.file, at, into, piece, pace);
         read_around_bad_sectors(at, into, read, is_bad_sector)
@@ -48,7 +48,7 @@ impl Original<'_> {
 
     /// Reads the file's directory, the list of its blocks. Returns `None` if that is damaged. Such
     /// a file is left out, and the final check of the backup tells whether its records are missing.
-    pub fn directory(&self, pace: &mut Pace<'_>) -> Result<Option<Directory>> {
+    pub fn directory(&self, pace: &mut CopyPace<'_>) -> Result<Option<Directory>> {
         let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
         let mut cut_off = None;
         let mut read = |at, into: &mut [u8]| {
@@ -74,8 +74,8 @@ impl Original<'_> {
 /// If the file can't be read or written.
 pub(crate) fn copy_file(
     original: &Original<'_>,
-    room: &Room,
-    pace: &mut Pace<'_>,
+    room: &CopyRoom,
+    pace: &mut CopyPace<'_>,
 ) -> Result<Vec<(PartitionKey, Block)>> {
     let Original { group, id, bytes, .. } = *original;
     let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
@@ -120,7 +120,7 @@ pub(crate) fn copy_file(
     // A block whose batches are scattered over the file can only be verified once the whole file is
     // copied. The copy is read for that, to spare the node's disk.
     let mut no_progress = |_| ();
-    let mut unpaced = Pace::new(None, &mut no_progress);
+    let mut unpaced = CopyPace::new(None, &mut no_progress);
     let mut read = |at, into: &mut [u8]| {
         read_paced(&copy, at, into, &mut piece, &mut unpaced).map_err(|error| error.to_string())
     };
@@ -142,7 +142,7 @@ pub(super) fn directory_with_dead_extents(
 ) -> Option<Directory> {
     let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
     let mut no_progress = |_| ();
-    let mut unpaced = Pace::new(None, &mut no_progress);
+    let mut unpaced = CopyPace::new(None, &mut no_progress);
     let [_, bytes, _] = file.identity().ok()?;
     let directory = Directory::read(group, id, bytes, &mut |at, into| {
         read_paced(file, at, into, &mut piece, &mut unpaced).map_err(|error| error.to_string())

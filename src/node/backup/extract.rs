@@ -10,8 +10,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use super::restore::{Expired, Order};
-use super::stored::{Kind, Stored};
+use super::restore::{Expired, RestoreOrder};
+use super::stored::{BackupKind, StoredBackup};
 use super::topics::StoredTopic;
 use crate::config::ByteSize;
 use crate::data_dir::{group_dir, names_in, random};
@@ -79,7 +79,7 @@ pub(super) fn without_records(whole: Checkpoint) -> Checkpoint {
     empty
 }
 
-impl Stored {
+impl StoredBackup {
     /// Writes an extract to the new directory `to`. `progress` is called with the number of bytes
     /// that were read so far.
     ///
@@ -93,10 +93,11 @@ impl Stored {
     ) -> Result<Extracted> {
         self.check_room(only, to.parent().unwrap_or(to))?;
         let node = match &self.kind {
-            Kind::Node(facts) => NodeId(facts.node_id),
-            Kind::Cluster(_) => NodeId(0),
+            BackupKind::Node(facts) => NodeId(facts.node_id),
+            BackupKind::Cluster(_) => NodeId(0),
         };
-        let order = Order { to, node, nodes: &[node], holds_retention: true, only: Some(only) };
+        let order =
+            RestoreOrder { to, node, nodes: &[node], holds_retention: true, only: Some(only) };
         let expired = self.restore(&order, progress)?.expired;
         Ok(Extracted { node, groups: self.catalog()?.layout().formed_groups, expired })
     }

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::source::{OpenFile, Source};
+use super::source::{NodeFiles, OpenFile};
 use super::target::Final;
 use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::source::SegmentSource;
@@ -51,7 +51,7 @@ struct CatchUp {
 }
 
 /// Limits the speed and the time of a copy, and reports its progress.
-pub struct Pace<'a> {
+pub struct CopyPace<'a> {
     per_second: Option<u64>,
     began: Instant,
     read: u64,
@@ -65,10 +65,10 @@ pub struct Pace<'a> {
     progress: &'a mut dyn FnMut(u64),
 }
 
-impl<'a> Pace<'a> {
+impl<'a> CopyPace<'a> {
     /// Starts to pace a copy at `per_second` bytes a second, or without a limit if that is `None`.
-    pub fn new(per_second: Option<u64>, progress: &'a mut dyn FnMut(u64)) -> Pace<'a> {
-        Pace {
+    pub fn new(per_second: Option<u64>, progress: &'a mut dyn FnMut(u64)) -> CopyPace<'a> {
+        CopyPace {
             per_second,
             began: Instant::now(),
             read: 0,
@@ -131,11 +131,11 @@ impl<'a> Pace<'a> {
 
 /// Reads the journal segments of a node that may be running, at a limited speed.
 pub(crate) struct LiveSource<'a, 'b> {
-    from: &'a dyn Source,
+    from: &'a dyn NodeFiles,
     open: Option<(SegmentId, Box<dyn OpenFile>)>,
     /// The buffer for reads. Direct I/O needs memory that is aligned to disk blocks.
     piece: AlignedMemory,
-    pace: &'a mut Pace<'b>,
+    pace: &'a mut CopyPace<'b>,
     segment_bytes: u64,
     frontier: &'a Frontier,
 }
@@ -143,9 +143,9 @@ pub(crate) struct LiveSource<'a, 'b> {
 impl<'a, 'b> LiveSource<'a, 'b> {
     /// Reads at the given pace as long as entries are wanted.
     pub fn new(
-        from: &'a dyn Source,
+        from: &'a dyn NodeFiles,
         segment_bytes: u64,
-        pace: &'a mut Pace<'b>,
+        pace: &'a mut CopyPace<'b>,
         frontier: &'a Frontier,
     ) -> LiveSource<'a, 'b> {
         let piece = AlignedMemory::zeroed(PIECE_BYTES);
@@ -186,7 +186,7 @@ pub(crate) fn read_paced(
     mut at: u64,
     into: &mut [u8],
     piece: &mut AlignedMemory,
-    pace: &mut Pace<'_>,
+    pace: &mut CopyPace<'_>,
 ) -> io::Result<()> {
     for part in into.chunks_mut(PIECE_BYTES) {
         pace.wait(part.len())?;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 
 use super::journal_copy::Tail;
-use crate::data_dir::folders::Survey;
+use crate::data_dir::folders::DirectorySurvey;
 use crate::data_dir::{DirFacts, group_dir};
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::restore::last_node::Alone;
@@ -28,7 +28,8 @@ impl LostVote {
     /// Finds these groups in a data directory. The node may run: the copies of the votes are read
     /// first, and it writes them last.
     pub fn all_in(data_dir: &Path, facts: &DirFacts) -> Result<Vec<LostVote>> {
-        let Survey { groups, copies, unnoted_losses: unnoted } = Survey::of(data_dir, facts)?;
+        let DirectorySurvey { groups, copies, unnoted_losses: unnoted } =
+            DirectorySurvey::of(data_dir, facts)?;
         let lost = groups.into_iter().filter_map(|group| {
             let folder = group_dir(data_dir, group);
             let copy = copies.of(group).or_else(|| unnoted.contains(&group).then(VoteFile::first));

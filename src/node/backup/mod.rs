@@ -56,7 +56,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow, bail};
 
 use crate::bucket::claims::now_ms;
-use crate::data_dir::folders::Survey;
+use crate::data_dir::folders::DirectorySurvey;
 use crate::data_dir::{
     DirFacts, GONE, NEW_COPY, group_dir, known_nodes, random, read_facts, read_if_there,
     vote_copies,
@@ -70,16 +70,16 @@ use hutong_core::shard::NodeAddress;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 pub use hutong_core::shard::peers::backup_point::{COMMIT_PAUSE, COMMIT_TIMEOUT};
 use hutong_core::shard::restore::last_node::{Alone, LastNode};
-use hutong_core::shard::restore::progress::Progress;
+use hutong_core::shard::restore::progress::KeptProgress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::release::FeatureLevel;
 use journal_copy::JournalCopy;
+use live_source::CopyPace;
 pub use live_source::Limits;
-use live_source::Pace;
 use lost_folders::LostVote;
 use source::Directory;
-use target::Target;
+use target::TargetDirectory;
 
 /// How many times a backup copies the dense files that have appeared meanwhile, before the journals
 /// are copied.
@@ -100,7 +100,7 @@ pub struct Backup {
     facts: DirFacts,
     formed: Vec<NodeId>,
     is_alone: bool,
-    target: Target,
+    target: TargetDirectory,
 }
 
 /// The progress of copying one Raft group's journal and dense files.
@@ -111,7 +111,7 @@ struct GroupCopy {
 
 /// The result of a backup.
 #[derive(Debug)]
-pub struct Copied {
+pub struct BackupResult {
     pub node: NodeId,
     /// The size in bytes of all copied journal entries.
     pub bytes: u64,
@@ -139,7 +139,7 @@ impl Backup {
         let facts = read_facts(&from)?
             .ok_or_else(|| anyhow!("{shown} is no data directory: it has no hutong.json"))?;
         let is_alone = facts.is_alone(known_nodes::read(&from)?.as_deref());
-        let target = Target::make(&from, facts.segment_bytes, to)?;
+        let target = TargetDirectory::make(&from, facts.segment_bytes, to)?;
         Ok(Backup { from, formed: facts.formed(), facts, is_alone, target })
     }
 
@@ -165,8 +165,8 @@ impl Backup {
         limits: Limits,
         committed: &mut dyn FnMut() -> Result<Committed>,
         progress: &mut dyn FnMut(u64),
-    ) -> Result<Copied> {
-        let mut pace = Pace::new(limits.per_second, progress);
+    ) -> Result<BackupResult> {
+        let mut pace = CopyPace::new(limits.per_second, progress);
         let mut copies = Vec::new();
         let node = NodeId(self.facts.node_id);
         let segment_bytes = self.facts.segment_bytes;
@@ -202,7 +202,7 @@ impl Backup {
         let alone = self.begin(&copies, &files, &kept_progress)?;
         self.target.finish(&self.from)?;
         let dense = files.iter().flat_map(|files| &files.dense);
-        Ok(Copied {
+        Ok(BackupResult {
             node,
             bytes: copies.iter().map(|copy| copy.journal.bytes()).sum(),
             groups: copies.len(),
@@ -220,7 +220,7 @@ impl Backup {
         &self,
         copies: &mut Vec<GroupCopy>,
         committed: &mut dyn FnMut() -> Result<Committed>,
-        pace: &mut Pace<'_>,
+        pace: &mut CopyPace<'_>,
     ) -> Result<()> {
         // The cluster is asked first, so that a failure to reach it shows before hours of copying.
         let mut until = committed()?;
@@ -250,7 +250,7 @@ impl Backup {
         copies: &mut Vec<GroupCopy>,
         until: &mut Committed,
         committed: &mut dyn FnMut() -> Result<Committed>,
-        pace: &mut Pace<'_>,
+        pace: &mut CopyPace<'_>,
     ) -> Result<()> {
         let groups = copies.iter().map(|copy| copy.journal.group());
         let unled = Vec::from_iter(groups.filter(|group| self.last(*group, until).is_err()));
@@ -275,19 +275,20 @@ impl Backup {
         &self,
         copies: &mut Vec<GroupCopy>,
         committed: &mut dyn FnMut() -> Result<Committed>,
-        pace: &mut Pace<'_>,
-    ) -> Result<Progress> {
+        pace: &mut CopyPace<'_>,
+    ) -> Result<KeptProgress> {
         // The loop ends, since the copy of a journal fails after a limited number of restarts.
         loop {
             let mut until = committed()?;
             self.each(copies, |copy| self.end(copy, &mut until, committed, pace))?;
             if copies.len() == 1 {
-                return Ok(Progress::default());
+                return Ok(KeptProgress::default());
             }
             let ends = copies
                 .iter()
                 .map(|copy| (copy.journal.group(), LogIndex(copy.journal.tail().index)));
-            let kept_progress = Progress { until: ends.collect(), has_whole_transactions: false };
+            let kept_progress =
+                KeptProgress { until: ends.collect(), has_whole_transactions: false };
             let mut until = committed()?;
             let mut is_overtaken = false;
             self.each(copies, |GroupCopy { journal, .. }| {
@@ -323,7 +324,7 @@ impl Backup {
 
     /// The Raft groups of which the node has a replica. Group 0, with the catalog, comes first.
     fn groups(&self) -> Result<Vec<RaftGroupId>> {
-        let mut groups = Survey::of(&self.from, &self.facts)?.groups;
+        let mut groups = DirectorySurvey::of(&self.from, &self.facts)?.groups;
         groups.retain(|group| group_dir(&self.from, *group).exists());
         match groups.first() {
             Some(&CATALOG_GROUP) => Ok(groups),
@@ -358,7 +359,7 @@ impl Backup {
         copy: &mut GroupCopy,
         until: &mut Committed,
         committed: &mut dyn FnMut() -> Result<Committed>,
-        pace: &mut Pace<'_>,
+        pace: &mut CopyPace<'_>,
     ) -> Result<()> {
         let group = copy.journal.group();
         let mut must_ask = false;
@@ -441,7 +442,7 @@ impl Backup {
         &self,
         copies: &[GroupCopy],
         files: &[GroupFiles],
-        kept_progress: &Progress,
+        kept_progress: &KeptProgress,
     ) -> Result<Alone> {
         let path = self.target.path();
         let directory = u128::from_ne_bytes(random()?);

@@ -15,17 +15,17 @@ use anyhow::{Context, Result};
 use aws_lc_rs::digest::{SHA256, digest};
 
 use super::dense_file::{Original, copy_file};
-use super::live_source::{PIECE_BYTES, Pace, read_paced};
+use super::live_source::{CopyPace, PIECE_BYTES, read_paced};
 use super::source::{self, OpenFile};
-use super::target::Room;
-use crate::bucket::claims::{Part, StoredFile};
+use super::target::CopyRoom;
+use crate::bucket::claims::{FilePart, StoredFile};
 use crate::data_dir::dense_path;
 use crate::disk::budget::{DiskBudget, DiskShare, DiskUser};
 use crate::os::aligned::AlignedMemory;
 use hutong_bucket::Bucket;
 use hutong_core::dense::block::bytes_of;
 use hutong_core::dense::gather::read_blocks;
-use hutong_core::dense::writer::Writer;
+use hutong_core::dense::writer::DenseWriter;
 use hutong_core::dense::{Block, Class, Directory};
 use hutong_core::journal::buffer::align_up;
 use hutong_core::metadata::Catalog;
@@ -80,7 +80,7 @@ pub(super) struct Uploader<'a> {
     budget: Arc<DiskBudget>,
     /// The uploaded objects with pieces of backups' files that the bucket has, by their SHA-256
     /// hashes.
-    parts: BTreeMap<String, Part>,
+    parts: BTreeMap<String, FilePart>,
     /// The dense files that the bucket has, by the identity of the node's file that was copied.
     dense: BTreeMap<String, StoredFile>,
     /// The files of this backup that are uploaded or reused so far, by their paths within it.
@@ -129,7 +129,7 @@ impl<'a> Uploader<'a> {
         dir: &Path,
         name: &str,
         used: u64,
-        pace: &mut Pace<'_>,
+        pace: &mut CopyPace<'_>,
     ) -> Result<&mut StoredFile> {
         let unreadable = || format!("can't read {name} in {}", dir.display());
         let file = source::open(&dir.join(name)).with_context(unreadable)?;
@@ -158,13 +158,13 @@ impl<'a> Uploader<'a> {
             // Reporting progress, even of no bytes, makes the backup ask the shards again to keep
             // their files.
             pace.count(0);
-            stored.parts.push(Part { at, ..self.part(bytes.into())? });
+            stored.parts.push(FilePart { at, ..self.part(bytes.into())? });
         }
         Ok(self.files.entry(name.into()).insert_entry(stored).into_mut())
     }
 
     /// Uploads one part of a file, unless the bucket has a part with the same hash.
-    fn part(&mut self, bytes: bytes::Bytes) -> Result<Part> {
+    fn part(&mut self, bytes: bytes::Bytes) -> Result<FilePart> {
         let sha256 = sha256(&bytes);
         let last_attempt = self.count + ATTEMPTS;
         while !self.parts.contains_key(&sha256) {
@@ -176,7 +176,7 @@ impl<'a> Uploader<'a> {
             }
             self.parts.insert(
                 sha256.clone(),
-                Part { at: 0, bytes: bytes.len() as u64, name, sha256: sha256.clone() },
+                FilePart { at: 0, bytes: bytes.len() as u64, name, sha256: sha256.clone() },
             );
         }
         Ok(self.parts[&sha256].clone())
@@ -189,8 +189,8 @@ impl<'a> Uploader<'a> {
         original: &Original<'_>,
         origin: String,
         needed: &Needed,
-        room: &Room,
-        pace: &mut Pace<'_>,
+        room: &CopyRoom,
+        pace: &mut CopyPace<'_>,
     ) -> Result<Vec<(PartitionKey, Block)>> {
         let Original { group, id, bytes, .. } = *original;
         let path = dense_path(room.path(), group, id);
@@ -250,13 +250,13 @@ fn copy_blocks(
     &Original { group, id, file, .. }: &Original<'_>,
     directory: &Directory,
     blocks: &[(PartitionKey, Block)],
-    room: &Room,
-    pace: &mut Pace<'_>,
+    room: &CopyRoom,
+    pace: &mut CopyPace<'_>,
 ) -> std::io::Result<bool> {
     room.check(bytes_of(blocks.iter().map(|(_, block)| block)))?;
     let mut copy = File::create(dense_path(room.path(), group, id))?;
     let class = if directory.class.is_kept() { Class::Lasting } else { directory.class };
-    let mut writer = Writer::new(group, id, class).in_memory(0);
+    let mut writer = DenseWriter::new(group, id, class).in_memory(0);
     let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
     let mut is_whole = Ok(true);
     let mut read = |at, into: &mut [u8]| {

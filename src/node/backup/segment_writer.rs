@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 
-use super::target::Room;
+use super::target::CopyRoom;
 use crate::data_dir::{names_in, segment_of_name, segment_path};
 use crate::os::aligned::{AlignedMemory, open_direct};
 use hutong_core::journal::buffer::align_up;
@@ -20,7 +20,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 /// Writes one group's entries, in order.
 pub(crate) struct SegmentWriter {
-    room: Room,
+    room: CopyRoom,
     group: RaftGroupId,
     node: NodeId,
     cluster: ClusterTag,
@@ -44,7 +44,7 @@ struct OpenSegment {
 impl SegmentWriter {
     /// Creates a writer that has written nothing yet.
     pub fn new(
-        room: Room,
+        room: CopyRoom,
         group: RaftGroupId,
         node: NodeId,
         cluster: ClusterTag,

@@ -17,13 +17,13 @@ use crate::disk::budget::DiskShare;
 use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::buffer::align_up;
 use hutong_core::replica::vote::VoteFile;
-use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
+use hutong_core::shard::boundary::files::{FileIdentity, FileQuestion, GroupFile, Listing};
 use hutong_core::shard::peers::wire::backup::{encode_listing, put_identity};
 use hutong_protocol::limits::FILE_PART_BYTES_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 /// Read access to the files of a node, which may be running and changing them.
-pub(crate) trait Source: fmt::Display {
+pub(crate) trait NodeFiles: fmt::Display {
     /// The node id that the headers of the source's journal segments contain.
     fn node(&self) -> NodeId;
 
@@ -60,7 +60,7 @@ pub(crate) trait Source: fmt::Display {
 /// An open file of the node that a backup copies.
 pub(crate) trait OpenFile {
     /// The file's inode, size and modification time, which tell it from another file of that name.
-    fn identity(&self) -> io::Result<Identity>;
+    fn identity(&self) -> io::Result<FileIdentity>;
 
     /// Reads from the position `at` until the aligned buffer is full or the file ends. Returns how
     /// many bytes were read.
@@ -74,7 +74,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(crate) fn of(path: &Path, node: NodeId) -> Rc<dyn Source> {
+    pub(crate) fn of(path: &Path, node: NodeId) -> Rc<dyn NodeFiles> {
         Rc::new(Directory { path: path.to_path_buf(), node })
     }
 }
@@ -85,7 +85,7 @@ impl fmt::Display for Directory {
     }
 }
 
-impl Source for Directory {
+impl NodeFiles for Directory {
     fn node(&self) -> NodeId {
         self.node
     }
@@ -105,7 +105,7 @@ impl Source for Directory {
 }
 
 impl OpenFile for File {
-    fn identity(&self) -> io::Result<Identity> {
+    fn identity(&self) -> io::Result<FileIdentity> {
         Ok(identity(&self.metadata()?))
     }
 
@@ -128,14 +128,14 @@ pub(super) fn path_of(data_dir: &Path, group: RaftGroupId, file: GroupFile) -> P
     }
 }
 
-fn identity(file: &Metadata) -> Identity {
+fn identity(file: &Metadata) -> FileIdentity {
     let written = file.mtime().wrapping_mul(1_000_000_000).wrapping_add(file.mtime_nsec());
     [file.ino(), file.len(), written as u64]
 }
 
 /// A file's inode and size, without its modification time. These two stay the same when the node
 /// overwrites deleted records in a dense file.
-pub(super) fn without_time(&[inode, bytes, _]: &Identity) -> [u64; 2] {
+pub(super) fn without_time(&[inode, bytes, _]: &FileIdentity) -> [u64; 2] {
     [inode, bytes]
 }
 

@@ -27,28 +27,28 @@ pub(super) struct Final(pub String);
 
 /// The directory into which a backup or a restore writes. Its contents are deleted when this value
 /// is dropped, unless the copy was completed.
-pub struct Target {
+pub struct TargetDirectory {
     path: PathBuf,
     /// Whether the directory was created for the copy.
     is_new: bool,
     is_whole: bool,
-    room: Room,
+    room: CopyRoom,
 }
 
 /// The free space that a copy may use.
 #[derive(Clone, Debug)]
-pub(crate) struct Room {
+pub(crate) struct CopyRoom {
     path: PathBuf,
     /// Free space that the node needs for its next segments, if the copy is on the same disk.
     kept: u64,
 }
 
-impl Target {
+impl TargetDirectory {
     /// Creates the directory `to` for a copy of the data directory `from`, or accepts an empty one.
     ///
     /// # Errors
     /// If the directory can't be made, or isn't fit for a copy.
-    pub fn make(from: &Path, segment_bytes: u64, to: &Path) -> Result<Target> {
+    pub fn make(from: &Path, segment_bytes: u64, to: &Path) -> Result<TargetDirectory> {
         let shown = to.display();
         let path = resolve(to)?;
         if path.starts_with(from) {
@@ -58,7 +58,7 @@ impl Target {
                 from.display()
             );
         }
-        let mut target = Target::at(to)?;
+        let mut target = TargetDirectory::at(to)?;
         if is_same_disk(from, &path, segment_bytes) {
             target.room.kept = room_of_node(from, segment_bytes);
         }
@@ -70,7 +70,7 @@ impl Target {
     ///
     /// # Errors
     /// If the directory can't be made, or isn't fit for a copy.
-    pub fn at(to: &Path) -> Result<Target> {
+    pub fn at(to: &Path) -> Result<TargetDirectory> {
         let shown = to.display();
         let path = resolve(to)?;
         let is_new = match fs::DirBuilder::new().mode(PRIVATE).create(&path) {
@@ -102,8 +102,8 @@ impl Target {
                 _ => bail!("can't write to {shown}: {error}"),
             }
         }
-        let room = Room { path: path.clone(), kept: 0 };
-        Ok(Target { path, is_new, is_whole: false, room })
+        let room = CopyRoom { path: path.clone(), kept: 0 };
+        Ok(TargetDirectory { path, is_new, is_whole: false, room })
     }
 
     /// Reserves the disk space that the node with this data directory needs for its next segments.
@@ -117,7 +117,7 @@ impl Target {
     }
 
     /// The free space that the copy may use.
-    pub fn room(&self) -> Room {
+    pub fn room(&self) -> CopyRoom {
         self.room.clone()
     }
 
@@ -192,7 +192,7 @@ impl Target {
     }
 }
 
-impl Drop for Target {
+impl Drop for TargetDirectory {
     fn drop(&mut self) {
         if self.is_whole {
             return;
@@ -213,7 +213,7 @@ impl Drop for Target {
     }
 }
 
-impl Room {
+impl CopyRoom {
     /// The directory of the copy.
     pub fn path(&self) -> &Path {
         &self.path

@@ -10,12 +10,12 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::data_dir::random;
-use hutong_bucket::{Bucket, Failure};
+use hutong_bucket::{Bucket, BucketFailure};
 use hutong_core::journal::format::checksum;
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
-use hutong_core::packs::claims::{Claims, Halt, LastEntries, LiveObjects, Objects, Reading};
+use hutong_core::packs::claims::{ClaimReading, Claims, Halt, LastEntries, LiveObjects, Objects};
 use hutong_core::packs::collector::owner_of;
-use hutong_core::packs::{Name, Span};
+use hutong_core::packs::{ObjectName, Span};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
@@ -70,12 +70,12 @@ pub struct StoredFile {
     /// Identifies the node's dense file from which this file was copied, so that the next backup
     /// needn't upload the file again.
     pub origin: Option<String>,
-    pub parts: Vec<Part>,
+    pub parts: Vec<FilePart>,
 }
 
 /// An object in the bucket that has a piece of a backup's file, from the byte `at` on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Part {
+pub struct FilePart {
     pub at: u64,
     pub bytes: u64,
     pub name: String,
@@ -143,12 +143,12 @@ impl Claim {
     }
 
     /// The names of the packs and indexes that this claim holds.
-    pub fn packs(&self) -> impl Iterator<Item = Name> {
+    pub fn packs(&self) -> impl Iterator<Item = ObjectName> {
         self.spans.iter().flat_map(|held| held.span.names(held.group))
     }
 
     /// The packs and indexes of this claim that are absent from a listing of a bucket.
-    pub fn missing_packs(&self, objects: &Objects) -> impl Iterator<Item = Name> {
+    pub fn missing_packs(&self, objects: &Objects) -> impl Iterator<Item = ObjectName> {
         self.packs().filter(|name| !objects.contains_key(&name.to_string()))
     }
 
@@ -183,7 +183,7 @@ impl Claim {
     }
 
     /// The parts of all files of the backup that this claim describes.
-    pub fn parts(&self) -> impl Iterator<Item = &Part> {
+    pub fn parts(&self) -> impl Iterator<Item = &FilePart> {
         self.files.values().flat_map(|file| &file.parts)
     }
 }
@@ -197,15 +197,17 @@ impl Claims for ClaimsIn<'_> {
         list(self.0).map_err(halt)
     }
 
-    fn try_read(&mut self, name: &ClaimName) -> Result<Reading, Halt> {
+    fn try_read(&mut self, name: &ClaimName) -> Result<ClaimReading, Halt> {
         let error = match Claim::read(self.0, name) {
-            Ok(claim) => return Ok(Reading::Held(claim.into_live_objects())),
+            Ok(claim) => return Ok(ClaimReading::Held(claim.into_live_objects())),
             Err(error) => error,
         };
         match error.downcast_ref() {
-            Some(Failure::Missing(_)) => Ok(Reading::Gone),
-            Some(Failure::Away(_) | Failure::Busy(_)) => Err(halt(error)),
-            Some(Failure::Refused(_)) | None => Ok(Reading::Unreadable(format!("{error:#}"))),
+            Some(BucketFailure::Missing(_)) => Ok(ClaimReading::Gone),
+            Some(BucketFailure::Away(_) | BucketFailure::Busy(_)) => Err(halt(error)),
+            Some(BucketFailure::Refused(_)) | None => {
+                Ok(ClaimReading::Unreadable(format!("{error:#}")))
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 
 use crate::bucket::rounds::{Rounds, SCRATCH};
-use crate::bucket::watch::Watch;
+use crate::bucket::watch::BucketWatch;
 use crate::config::Config;
 use crate::data_dir::random;
 use crate::metrics::NodeFacts;
@@ -15,7 +15,7 @@ pub(crate) fn start(node: &NodeFacts, config: &Config) -> Result<()> {
     // Without these threads the node gets no owner in the bucket, and so uploads nothing.
     let Some(link) = node.bucket.clone().filter(|_| !config.is_frozen) else { return Ok(()) };
     let candidate = u64::from_ne_bytes(random()?);
-    let watch = Watch { node: node.clone(), link: link.clone(), candidate };
+    let watch = BucketWatch { node: node.clone(), link: link.clone(), candidate };
     spawn("bucket-watch", move || watch.run())?;
     let part_bytes = config.memory.packs.pack / 2;
     let rounds = Rounds { node: node.clone(), link, part_bytes, candidate };

@@ -27,8 +27,8 @@ use crate::os::disk_memory::{ARENA_BYTES, ReadyArena};
 use crate::os::host;
 use free_memory::{FreeBytes, FreeMemory};
 use hutong_core::shard::boundary::cache::CacheLimit;
-use shard_side::Demand;
-use shares::{Shares, Supply};
+use shard_side::CacheDemand;
+use shares::{CacheShares, Supply};
 
 /// How often the memory and the shards are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -52,7 +52,7 @@ pub struct Grant {
 /// # Errors
 /// If the system refuses a thread.
 pub(crate) fn start(bounds: CacheBounds, mailboxes: &[Mailbox]) -> io::Result<Vec<ShardCache>> {
-    let demands: Vec<Arc<Demand>> = mailboxes.iter().map(|_| Arc::default()).collect();
+    let demands: Vec<Arc<CacheDemand>> = mailboxes.iter().map(|_| Arc::default()).collect();
     let sides = demands.iter().cloned().map(ShardCache::new).collect();
     if bounds.node_arenas() == 0 {
         return Ok(sides);
@@ -62,9 +62,9 @@ pub(crate) fn start(bounds: CacheBounds, mailboxes: &[Mailbox]) -> io::Result<Ve
         host::lower_thread_priority();
         while orders.recv().is_ok() && deliver.send(ReadyArena::new()).is_ok() {}
     })?;
-    let watch = Watch {
+    let watch = CacheWatch {
         bounds,
-        shares: Shares::new(bounds, mailboxes.len()),
+        shares: CacheShares::new(bounds, mailboxes.len()),
         free_memory: FreeMemory::of_process(),
         demands,
         mailboxes: mailboxes.to_vec(),
@@ -80,11 +80,11 @@ pub(crate) fn start(bounds: CacheBounds, mailboxes: &[Mailbox]) -> io::Result<Ve
 }
 
 /// The thread that decides.
-struct Watch {
+struct CacheWatch {
     bounds: CacheBounds,
-    shares: Shares,
+    shares: CacheShares,
     free_memory: FreeMemory,
-    demands: Vec<Arc<Demand>>,
+    demands: Vec<Arc<CacheDemand>>,
     mailboxes: Vec<Mailbox>,
     /// Asks the other thread for one arena.
     order: flume::Sender<()>,
@@ -94,7 +94,7 @@ struct Watch {
     noted: Option<Instant>,
 }
 
-impl Watch {
+impl CacheWatch {
     fn run(mut self, deliveries: &flume::Receiver<Option<ReadyArena>>) {
         let (mut next_check, mut next_glance) = (Instant::now(), Instant::now());
         loop {
@@ -124,15 +124,15 @@ impl Watch {
         if !self.shares.is_needed(needs) {
             return CHECK_INTERVAL;
         }
-        self.read_memory(Shares::check)
+        self.read_memory(CacheShares::check)
     }
 
     /// Follows the free memory alone, between two checks.
     fn glance(&mut self) -> Duration {
-        self.read_memory(Shares::glance)
+        self.read_memory(CacheShares::glance)
     }
 
-    fn read_memory(&mut self, decide: fn(&mut Shares, Supply)) -> Duration {
+    fn read_memory(&mut self, decide: fn(&mut CacheShares, Supply)) -> Duration {
         let FreeBytes { supply, available } = self.free_memory.read();
         let before: Vec<usize> = self.shares.arenas().collect();
         decide(&mut self.shares, supply);

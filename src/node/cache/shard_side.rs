@@ -32,12 +32,12 @@ const COVERS_PLENTY: Duration = Duration::from_secs(24 * 3600);
 
 /// A shard's last report, for the thread that divides the memory.
 #[derive(Debug, Default)]
-pub(super) struct Demand {
+pub(super) struct CacheDemand {
     bytes: AtomicUsize,
     covers_ms: AtomicU64,
 }
 
-impl Demand {
+impl CacheDemand {
     pub fn read(&self) -> Need {
         let covers = Duration::from_millis(self.covers_ms.load(Relaxed));
         Need { bytes: self.bytes.load(Relaxed), covers }
@@ -46,19 +46,19 @@ impl Demand {
 
 /// The work that a shard has done until some moment.
 #[derive(Clone, Copy, Debug)]
-struct Work {
+struct ShardWork {
     at: Instant,
     cpu_time: Duration,
     requests: u64,
 }
 
-impl Work {
-    fn now(requests: u64) -> Option<Work> {
+impl ShardWork {
+    fn now(requests: u64) -> Option<ShardWork> {
         let cpu_time = clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).ok()?.into();
-        Some(Work { at: Instant::now(), cpu_time, requests })
+        Some(ShardWork { at: Instant::now(), cpu_time, requests })
     }
 
-    fn is_busy_since(self, before: Work) -> bool {
+    fn is_busy_since(self, before: ShardWork) -> bool {
         let time = self.at - before.at;
         self.cpu_time.saturating_sub(before.cpu_time) > time.mul_f64(BUSY_SHARE)
             || self.requests.saturating_sub(before.requests) as f64
@@ -69,7 +69,7 @@ impl Work {
 /// The state that a shard's driver keeps for the journal cache.
 #[derive(Debug, Default)]
 pub struct ShardCache {
-    demand: Arc<Demand>,
+    demand: Arc<CacheDemand>,
     /// Whether a tick has passed since the last report.
     is_report_due: bool,
     wanted_bytes: u64,
@@ -78,13 +78,13 @@ pub struct ShardCache {
     limit_bytes: usize,
     shrinking_ticks: u8,
     /// The shard's work until the last report, if wanted entries were appended then.
-    work: Option<Work>,
+    work: Option<ShardWork>,
     /// For how many more ticks the shard counts as busy.
     busy_ticks: u8,
 }
 
 impl ShardCache {
-    pub(super) fn new(demand: Arc<Demand>) -> ShardCache {
+    pub(super) fn new(demand: Arc<CacheDemand>) -> ShardCache {
         ShardCache { demand, ..ShardCache::default() }
     }
 
@@ -121,7 +121,7 @@ impl ShardCache {
         let used = cache_use();
         let before = std::mem::replace(&mut self.wanted_bytes, used.wanted_bytes);
         let appended = used.wanted_bytes.saturating_sub(before) as usize;
-        let work = if appended > 0 { Work::now(used.produced) } else { None };
+        let work = if appended > 0 { ShardWork::now(used.produced) } else { None };
         self.busy_ticks = match (std::mem::replace(&mut self.work, work), work) {
             (Some(before), Some(work)) if work.is_busy_since(before) => BUSY_TICKS,
             _ => self.busy_ticks.saturating_sub(1),
@@ -152,10 +152,11 @@ mod tests {
 
     #[test]
     fn a_shard_is_busy_by_its_cpu_time_or_by_its_requests() {
-        let before = Work { at: Instant::now(), cpu_time: Duration::ZERO, requests: 0 };
+        let before = ShardWork { at: Instant::now(), cpu_time: Duration::ZERO, requests: 0 };
         let is_busy = |cpu_ms, requests| {
             let at = before.at + Duration::from_millis(100);
-            Work { at, cpu_time: Duration::from_millis(cpu_ms), requests }.is_busy_since(before)
+            ShardWork { at, cpu_time: Duration::from_millis(cpu_ms), requests }
+                .is_busy_since(before)
         };
         assert_eq!([is_busy(60, 300), is_busy(95, 300), is_busy(40, 200_000)], [false, true, true]);
     }

@@ -57,7 +57,7 @@ pub(super) struct Need {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Share {
+struct CacheShare {
     arenas: usize,
     /// How many arenas the shard needs, within its own bound.
     wanted: usize,
@@ -68,7 +68,7 @@ struct Share {
     most_wanted: usize,
 }
 
-impl Share {
+impl CacheShare {
     /// Gives back arenas that the shard hasn't needed for a while, one at a time.
     fn release_surplus(&mut self) {
         self.surplus_checks += 1;
@@ -86,9 +86,9 @@ impl Share {
 
 /// The arenas of all shards.
 #[derive(Debug)]
-pub(super) struct Shares {
+pub(super) struct CacheShares {
     bounds: CacheBounds,
-    shares: Vec<Share>,
+    shares: Vec<CacheShare>,
     /// How many more arenas the free memory allows until the next check.
     spare_arenas: usize,
     /// For how many more checks the cache doesn't grow.
@@ -97,12 +97,12 @@ pub(super) struct Shares {
     covered_shortage: usize,
 }
 
-impl Shares {
+impl CacheShares {
     /// No shard has any memory at first.
-    pub fn new(bounds: CacheBounds, shards: usize) -> Shares {
-        Shares {
+    pub fn new(bounds: CacheBounds, shards: usize) -> CacheShares {
+        CacheShares {
             bounds,
-            shares: vec![Share::default(); shards],
+            shares: vec![CacheShare::default(); shards],
             spare_arenas: 0,
             calm_checks: 0,
             covered_shortage: 0,
@@ -127,7 +127,7 @@ impl Shares {
     pub fn check(&mut self, supply: Supply) {
         self.covered_shortage = 0;
         self.calm_checks = self.calm_checks.saturating_sub(1);
-        self.shares.iter_mut().for_each(Share::release_surplus);
+        self.shares.iter_mut().for_each(CacheShare::release_surplus);
         match supply {
             Supply::Enough { spare } => {
                 self.spare_arenas = spare / ARENA_BYTES;
@@ -210,19 +210,19 @@ mod tests {
     const PLENTY: Supply = Supply::Enough { spare: usize::MAX };
 
     /// Shards that each write a number of arenas in a second, into caches that keep 300 seconds.
-    struct Node {
-        shares: Shares,
+    struct SimulatedShards {
+        shares: CacheShares,
         rates: Vec<f64>,
         /// How many arenas each shard has filled.
         filled: Vec<f64>,
     }
 
-    impl Node {
-        fn new(arenas: usize, rates: &[f64]) -> Node {
+    impl SimulatedShards {
+        fn new(arenas: usize, rates: &[f64]) -> SimulatedShards {
             let bytes = arenas * ARENA_BYTES;
             let bounds = CacheBounds { node_bytes: bytes, shard_bytes: bytes, age: None };
-            let shares = Shares::new(bounds, rates.len());
-            Node { shares, rates: rates.to_vec(), filled: vec![0.0; rates.len()] }
+            let shares = CacheShares::new(bounds, rates.len());
+            SimulatedShards { shares, rates: rates.to_vec(), filled: vec![0.0; rates.len()] }
         }
 
         /// Returns the arenas of each shard after this many checks, of which a second has ten.
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_busy_shard_gets_most_of_the_memory_and_shares_it_when_another_gets_busy() {
-        let mut node = Node::new(100, &[3.0, 0.001, 0.0]);
+        let mut node = SimulatedShards::new(100, &[3.0, 0.001, 0.0]);
         assert_eq!(node.run(1000, PLENTY), [99, 1, 0]);
         node.rates[2] = 1.0;
         let [first, second, third] = node.run(2000, PLENTY)[..] else { panic!("three shards") };
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn the_cache_only_takes_what_its_last_minutes_need() {
-        let mut node = Node::new(1000, &[0.1]);
+        let mut node = SimulatedShards::new(1000, &[0.1]);
         assert_eq!(node.run(5000, PLENTY), [31]);
         node.rates[0] = 0.0;
         assert_eq!(node.run(SURPLUS_CHECKS + 1, PLENTY), [30]);
@@ -271,7 +271,7 @@ mod tests {
 
     #[test]
     fn each_shard_gives_back_its_own_surplus_while_the_load_goes_on() {
-        let mut node = Node::new(1000, &[0.2, 0.1, 0.1]);
+        let mut node = SimulatedShards::new(1000, &[0.2, 0.1, 0.1]);
         assert_eq!(node.run(5000, PLENTY), [61, 31, 31]);
         node.rates = vec![0.1, 0.0, 0.1];
         assert_eq!(node.run(SURPLUS_CHECKS + 10 * RELEASE_CHECKS, PLENTY), [50, 20, 31]);
@@ -280,7 +280,7 @@ mod tests {
 
     #[test]
     fn a_shortage_takes_memory_back_at_once_and_growth_waits_for_calm() {
-        let mut node = Node::new(100, &[3.0, 1.0]);
+        let mut node = SimulatedShards::new(100, &[3.0, 1.0]);
         let sum = |arenas: Vec<usize>| arenas.iter().sum::<usize>();
         assert_eq!(sum(node.run(1000, PLENTY)), 100);
         assert_eq!(sum(node.run(1, Supply::Short { by: 10 * ARENA_BYTES })), 80);

@@ -34,13 +34,13 @@ impl<'de> Deserialize<'de> for ByteSize {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<ByteSize, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged, expecting = "expected a size, such as \"128MiB\"")]
-        enum Written {
+        enum WrittenSize {
             Number(u64),
             Text(String),
         }
-        match Written::deserialize(deserializer)? {
-            Written::Number(bytes) => Ok(ByteSize(bytes)),
-            Written::Text(text) => text.parse().map_err(serde::de::Error::custom),
+        match WrittenSize::deserialize(deserializer)? {
+            WrittenSize::Number(bytes) => Ok(ByteSize(bytes)),
+            WrittenSize::Text(text) => text.parse().map_err(serde::de::Error::custom),
         }
     }
 }

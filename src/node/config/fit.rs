@@ -7,7 +7,7 @@
 use std::num::NonZero;
 
 use super::byte_size::ByteSize;
-use super::memory::{Demand, MIB};
+use super::memory::{MIB, MemoryDemand};
 use super::options::RawConfig;
 use super::{Config, ContainerLimits, CpuPlacement};
 use hutong_protocol::limits::{
@@ -47,7 +47,7 @@ impl Given {
 impl ContainerLimits {
     /// The smallest memory limit into which a node with one shard fits.
     pub fn least_memory() -> u64 {
-        let one = Demand {
+        let one = MemoryDemand {
             shards: 1,
             groups: 1,
             has_bucket: false,
@@ -130,7 +130,7 @@ impl Config {
             return Ok(line.or_else(|| is_stored.then(stored)));
         };
         let Given { journal_cache, compaction, .. } = self.given;
-        let demand = Demand {
+        let demand = MemoryDemand {
             shards: self.shards.into(),
             has_bucket: self.bucket.is_some(),
             groups,
@@ -164,12 +164,12 @@ impl Config {
 }
 
 /// Says which limit a node needs, and which options would make it need less.
-fn too_small(limit: ByteSize, demand: &Demand) -> String {
+fn too_small(limit: ByteSize, demand: &MemoryDemand) -> String {
     let needed = demand.least_limit();
     let smaller = [
-        (", or lower --journal-cache", Demand { journal_cache: None, ..*demand }),
-        (", or lower --compaction-memory", Demand { compaction: None, ..*demand }),
-        (", or lower --shards", Demand { shards: 1, ..*demand }),
+        (", or lower --journal-cache", MemoryDemand { journal_cache: None, ..*demand }),
+        (", or lower --compaction-memory", MemoryDemand { compaction: None, ..*demand }),
+        (", or lower --shards", MemoryDemand { shards: 1, ..*demand }),
     ];
     let helping = smaller.iter().filter(|(_, demand)| demand.least_limit() < needed);
     format!(

@@ -31,7 +31,7 @@ const FETCH_SESSION_PARTITION_BYTES: usize = 400;
 
 /// The properties of a node that decide how much memory it takes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Demand {
+pub(super) struct MemoryDemand {
     pub shards: usize,
     pub groups: usize,
     pub is_alone: bool,
@@ -43,16 +43,16 @@ pub(super) struct Demand {
 
 /// The sizes of a node's caches, queues and jobs under a memory limit.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shares {
+pub(super) struct MemoryShares {
     pub percent: usize,
     pub journal_cache: usize,
     pub compaction: usize,
     pub sizes: MemorySizes,
 }
 
-impl Demand {
+impl MemoryDemand {
     /// The largest sizes that fit into a limit, or else the smallest ones.
-    pub fn within(&self, limit: usize) -> Shares {
+    pub fn within(&self, limit: usize) -> MemoryShares {
         let fits = |percent: &usize| self.limit_for(&self.shares(*percent)) <= limit;
         let mut shares = self.shares((1..=100).rev().find(fits).unwrap_or(0));
         let sizes = &mut shares.sizes;
@@ -74,14 +74,14 @@ impl Demand {
 
     /// How much of a limit is left when the node has these sizes. Nothing is left if they had to
     /// shrink.
-    pub fn spare(&self, shares: &Shares, limit: usize) -> usize {
+    pub fn spare(&self, shares: &MemoryShares, limit: usize) -> usize {
         if shares.percent < 100 { 0 } else { limit - self.limit_for(shares) }
     }
 
     /// How many groups a node of a cluster can hold with these sizes. The groups for which the
     /// sizes were chosen always fit.
-    pub fn groups_within(&self, shares: &Shares, limit: usize) -> u16 {
-        let with = |groups| Demand { groups, is_alone: false, ..*self }.limit_for(shares);
+    pub fn groups_within(&self, shares: &MemoryShares, limit: usize) -> u16 {
+        let with = |groups| MemoryDemand { groups, is_alone: false, ..*self }.limit_for(shares);
         let more = (self.groups + 1..=GROUPS_MAX as usize).take_while(|all| with(*all) <= limit);
         more.last().unwrap_or(self.groups) as u16
     }
@@ -91,7 +91,7 @@ impl Demand {
         self.limit_for(&self.shares(0)).next_multiple_of(MIB)
     }
 
-    fn shares(&self, percent: usize) -> Shares {
+    fn shares(&self, percent: usize) -> MemoryShares {
         let part = |usual: usize, least_mib: usize| {
             (usual.div_ceil(MIB) * percent / 100).max(least_mib) * MIB
         };
@@ -100,7 +100,7 @@ impl Demand {
             part(JOURNAL_CACHE_BYTES_DEFAULT, JOURNAL_CACHE_BYTES_MIN as usize / MIB);
         let compaction = part(COMPACTION_KEYS_DEFAULT * COMPACTION_KEY_BYTES, 4);
         let dense_cache = part(usual.dense_cache, 6);
-        Shares {
+        MemoryShares {
             percent,
             journal_cache: self.journal_cache.unwrap_or(journal_cache),
             compaction: self.compaction.unwrap_or(compaction),
@@ -130,7 +130,7 @@ impl Demand {
     }
 
     /// The limit that the node needs with these sizes.
-    fn limit_for(&self, shares: &Shares) -> usize {
+    fn limit_for(&self, shares: &MemoryShares) -> usize {
         let sizes = &shares.sizes;
         // Besides its journal cache, a shard keeps chunks that it has read for lagging consumers,
         // up to the same size. Its cache of dense files counts twice, since as many bytes may be in

@@ -32,12 +32,12 @@ use std::time::Duration;
 
 use crate::config::checks::{http_address, within};
 use crate::config::cpus::placement;
-use crate::config::listeners::{Listener, ListenerOptions, listeners};
+use crate::config::listeners::{ListenerConfig, ListenerOptions, listeners};
 use crate::config::memory::JOURNAL_CACHE_BYTES_MIN;
 use crate::config::peers::Peer;
 use crate::config::security::{PASSWORD_VARIABLE, Security};
 use crate::config::settling::Settling;
-use hutong_core::metadata::layout::growth::Room;
+use hutong_core::metadata::layout::growth::JournalRoom;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, GROUPS_MAX, JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, NODE_ID_MAX,
     RACK_BYTES_MAX, SCRUB_BYTES_PER_SECOND_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
@@ -118,14 +118,14 @@ pub struct Config {
     pub is_frozen: bool,
     /// Where the node listens, and which addresses clients are told. Other nodes use the first
     /// listener.
-    pub listeners: Vec<Listener>,
+    pub listeners: Vec<ListenerConfig>,
     pub security: Security,
     pub shards: u16,
     /// The number of Raft groups. `None` means the number in the data directory, or the default if
     /// the directory is new.
     pub groups: Option<u32>,
     /// The node's room for more journals. Its limits are found at the start.
-    pub room: Room,
+    pub room: JournalRoom,
     /// The feature level of a new cluster. `None` means the level in the data directory, or the
     /// newest if the directory is new.
     pub cluster_level: Option<FeatureLevel>,
@@ -245,7 +245,7 @@ impl Config {
             listeners,
             shards,
             groups: groups(raw.groups)?,
-            room: Room { is_fixed: raw.groups.is_some(), ..Room::default() },
+            room: JournalRoom { is_fixed: raw.groups.is_some(), ..JournalRoom::default() },
             cluster_level: cluster_level(raw.cluster_level)?,
             cpus,
             segment_bytes: segment_bytes(raw.segment_bytes)?,

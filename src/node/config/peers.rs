@@ -175,13 +175,13 @@ impl<'de> Deserialize<'de> for PeerList {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<PeerList, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged, expecting = "expected nodes, such as [\"1@host:9092\", \"2@host:9092\"]")]
-        enum Written {
+        enum WrittenPeers {
             Text(String),
             List(Vec<String>),
         }
-        let text = match Written::deserialize(deserializer)? {
-            Written::Text(text) => text,
-            Written::List(nodes) => nodes.join(","),
+        let text = match WrittenPeers::deserialize(deserializer)? {
+            WrittenPeers::Text(text) => text,
+            WrittenPeers::List(nodes) => nodes.join(","),
         };
         text.parse().map_err(serde::de::Error::custom)
     }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use ureq::http::Uri;
 
 use super::checks::{ConfigError, items};
-use super::listeners::Listener;
+use super::listeners::ListenerConfig;
 use super::options::RawConfig;
 use super::security::{ListenerSecurity, ListenerTls, Security};
 use super::web::{self, Certificate};
@@ -111,7 +111,7 @@ impl RestConfig {
     /// open by accident, or through which nobody could log in.
     pub(super) fn secure(
         &mut self,
-        listeners: &[Listener],
+        listeners: &[ListenerConfig],
         security: &Security,
     ) -> Result<Option<ListenerTls>, ConfigError> {
         self.hosts.extend(

@@ -180,15 +180,15 @@ pub fn read_facts(path: &Path) -> Result<Option<DirFacts>> {
     let Some(bytes) = read_if_there(&file)? else { return Ok(None) };
     /// The fields that every release can read.
     #[derive(Deserialize)]
-    struct Version {
+    struct FormatVersion {
         format_version: u32,
         #[serde(default)]
         level: u16,
         marked_by: Option<String>,
     }
     let wrong = |error| anyhow!("{} is damaged ({error}): restore it", file.display());
-    let version: Version = serde_json::from_slice(&bytes).map_err(wrong)?;
-    let Version { format_version, level, marked_by } = version;
+    let version: FormatVersion = serde_json::from_slice(&bytes).map_err(wrong)?;
+    let FormatVersion { format_version, level, marked_by } = version;
     let is_known = (FORMAT_WITHOUT_LEVELS..=FORMAT_WITH_LEVELS).contains(&format_version);
     if !is_known || FeatureLevel(level) > FeatureLevel::NEWEST {
         let what = if is_known {

@@ -24,7 +24,7 @@ pub enum Missing {
 impl DataDir {
     /// Checks that the node of a single-node cluster still has the folders of all its Raft groups.
     /// The check changes nothing, so that a missing folder can be put back.
-    pub(super) fn check_folders(&self, survey: &Survey) -> Result<()> {
+    pub(super) fn check_folders(&self, survey: &DirectorySurvey) -> Result<()> {
         if !self.facts.is_alone(self.known.as_deref()) {
             return Ok(());
         }
@@ -45,8 +45,8 @@ impl DataDir {
     ///
     /// # Errors
     /// If a system call fails.
-    pub(crate) fn prepare_groups(&self, survey: &Survey, missing: Missing) -> Result<()> {
-        let Survey { groups, copies, unnoted_losses } = survey;
+    pub(crate) fn prepare_groups(&self, survey: &DirectorySurvey, missing: Missing) -> Result<()> {
+        let DirectorySurvey { groups, copies, unnoted_losses } = survey;
         let failed = || format!("can't write {}", self.path.join(vote_copies::NAME).display());
         if let Err(error) = copies.heal(&self.path) {
             tracing::warn!("{}: {error}", failed());
@@ -65,7 +65,7 @@ impl DataDir {
 }
 
 /// The Raft groups of a data directory, and the evidence of their losses.
-pub(crate) struct Survey {
+pub(crate) struct DirectorySurvey {
     /// The groups of which the directory has a replica or has lost one, in ascending order.
     pub groups: Vec<RaftGroupId>,
     pub copies: VoteCopies,
@@ -73,9 +73,9 @@ pub(crate) struct Survey {
     pub unnoted_losses: Vec<RaftGroupId>,
 }
 
-impl Survey {
+impl DirectorySurvey {
     /// Reads a data directory, and changes nothing.
-    pub fn of(path: &Path, facts: &DirFacts) -> Result<Survey> {
+    pub fn of(path: &Path, facts: &DirFacts) -> Result<DirectorySurvey> {
         let copies = VoteCopies::read(path)?;
         let in_use = groups_by_catalog(path, facts, &copies);
         let mut groups = BTreeSet::from_iter(facts.first_groups().chain(copies.groups()));
@@ -87,7 +87,7 @@ impl Survey {
         groups.retain(|group| !group_dir(path, *group).join(GONE).exists());
         let groups = Vec::from_iter(groups);
         let unnoted_losses = unnoted_losses(path, facts, &groups, &in_use, &copies);
-        Ok(Survey { groups, copies, unnoted_losses })
+        Ok(DirectorySurvey { groups, copies, unnoted_losses })
     }
 }
 

@@ -32,7 +32,7 @@ use nix::fcntl::{FallocateFlags, Flock, FlockArg, fallocate};
 
 use self::check::check;
 use self::facts::make_facts;
-use self::folders::Survey;
+use self::folders::DirectorySurvey;
 use self::vote_copies::VoteCopies;
 use crate::config::Config;
 use crate::disk::{disk_room, in_place};
@@ -135,7 +135,7 @@ impl DataDir {
         let known = known_nodes::read(&path)?;
         check(&facts, known.as_deref(), config, &path)?;
         let dir = DataDir { path, facts, known, _lock: lock };
-        let survey = Survey::of(&dir.path, &dir.facts)?;
+        let survey = DirectorySurvey::of(&dir.path, &dir.facts)?;
         dir.check_folders(&survey)?;
         dir.prepare_groups(&survey, Missing::Make)?;
         // Each Raft group reserves its disk space, even after another one has failed to.
@@ -173,7 +173,7 @@ impl DataDir {
     /// # Errors
     /// If the directory can't be listed.
     pub fn groups_here(&self) -> Result<Vec<RaftGroupId>> {
-        Ok(Survey::of(&self.path, &self.facts)?.groups)
+        Ok(DirectorySurvey::of(&self.path, &self.facts)?.groups)
     }
 
     /// The nodes of the cluster, as this node last knew them. `None` if they have never changed.

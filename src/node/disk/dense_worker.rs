@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
-use super::budget::spare_time::{Pace, SpareTime};
+use super::budget::spare_time::{BackgroundPace, SpareTime};
 use super::budget::{DiskShare, DiskUser};
 use super::dense_files::DenseFiles;
 use crate::mail::{Mailbox, ShardMail};
@@ -23,7 +23,7 @@ use crate::os::clock::Clock;
 use crate::os::{channel, host};
 use hutong_core::dense::jobs::Done;
 use hutong_core::dense::jobs::Task;
-use hutong_core::dense::{Job, JobSlot};
+use hutong_core::dense::{DenseJob, JobSlot};
 use hutong_protocol::limits::PACKS_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
@@ -38,11 +38,11 @@ const UPLOAD_PAUSE: Duration = Duration::from_millis(20);
 
 /// A job, and the mailbox for its report.
 struct QueuedJob {
-    job: Box<Job>,
+    job: Box<DenseJob>,
     report_to: Mailbox,
 }
 
-enum Order {
+enum WorkerOrder {
     Run(QueuedJob),
     Remove(RaftGroupId, DenseId),
     RecycledRemoved,
@@ -53,7 +53,7 @@ enum Order {
 /// given up.
 #[derive(Clone)]
 pub struct DenseWorker {
-    orders: channel::Sender<Order>,
+    orders: channel::Sender<WorkerOrder>,
     /// Whether an urgent job waits for the thread.
     is_awaited: Arc<AtomicBool>,
 }
@@ -75,34 +75,34 @@ impl DenseWorker {
     }
 
     /// Runs a job after the earlier ones of its job slot.
-    pub fn run(&self, job: Box<Job>, report_to: Mailbox) {
+    pub fn run(&self, job: Box<DenseJob>, report_to: Mailbox) {
         let is_urgent = job.is_urgent;
         // Sending can't fail, since the thread only ends when all senders are gone.
-        let _ = self.orders.unbounded_send(Order::Run(QueuedJob { job, report_to }));
+        let _ = self.orders.unbounded_send(WorkerOrder::Run(QueuedJob { job, report_to }));
         self.is_awaited.fetch_or(is_urgent, Ordering::Relaxed);
     }
 
     /// Removes a dense file before any later job begins, since that job may reuse the file's
     /// number.
     pub fn remove(&self, group: RaftGroupId, file: DenseId) {
-        let _ = self.orders.unbounded_send(Order::Remove(group, file));
+        let _ = self.orders.unbounded_send(WorkerOrder::Remove(group, file));
     }
 
     /// Tells the thread that a recycled segment may have been removed, so that it frees the space.
     pub(crate) fn note_removed_recycled(&self) {
-        let _ = self.orders.unbounded_send(Order::RecycledRemoved);
+        let _ = self.orders.unbounded_send(WorkerOrder::RecycledRemoved);
     }
 
     /// Makes a Raft group's job in this job slot urgent, unless the job has ended.
     pub(crate) fn hurry(&self, group: RaftGroupId, job_slot: JobSlot) {
-        let _ = self.orders.unbounded_send(Order::Hurry(group, job_slot));
+        let _ = self.orders.unbounded_send(WorkerOrder::Hurry(group, job_slot));
         self.is_awaited.store(true, Ordering::Relaxed);
     }
 }
 
 fn work(
     mut files: DenseFiles,
-    mut orders: channel::Blocking<Order>,
+    mut orders: channel::Blocking<WorkerOrder>,
     spare: &Arc<SpareTime>,
     is_awaited: &Arc<AtomicBool>,
 ) {
@@ -116,12 +116,12 @@ fn work(
         } else if settled_at.elapsed() >= IDLE_AFTER {
             files.free_memory();
         }
-        let is_urgent = job_slots.queues.iter().any(Queue::is_urgent);
+        let is_urgent = job_slots.queues.iter().any(SlotQueue::is_urgent);
         is_awaited.store(is_urgent, Ordering::Relaxed);
         let until =
             if job_slots.queues.iter().all(|queue| queue.jobs.is_empty()) && !files.has_removed() {
                 Instant::now() + IDLE_AFTER
-            } else if !job_slots.queues.iter().any(Queue::has_work) && !files.has_removed() {
+            } else if !job_slots.queues.iter().any(SlotQueue::has_work) && !files.has_removed() {
                 Instant::now() + UPLOAD_PAUSE
             } else if is_urgent {
                 Instant::now()
@@ -129,18 +129,18 @@ fn work(
                 rest_until
             };
         match orders.wait(Some(until)) {
-            Ok(Order::Run(queued)) => job_slots.add(queued),
-            Ok(Order::Remove(group, file)) => files.remove(group, file),
-            Ok(Order::RecycledRemoved) => files.note_removed(),
-            Ok(Order::Hurry(group, job_slot)) => job_slots.hurry(group, job_slot),
+            Ok(WorkerOrder::Run(queued)) => job_slots.add(queued),
+            Ok(WorkerOrder::Remove(group, file)) => files.remove(group, file),
+            Ok(WorkerOrder::RecycledRemoved) => files.note_removed(),
+            Ok(WorkerOrder::Hurry(group, job_slot)) => job_slots.hurry(group, job_slot),
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => {
                 let queue = job_slots.take_turn(Instant::now() < rest_until);
-                let is_urgent = queue.as_deref().is_some_and(Queue::is_urgent);
-                let pace = (!is_urgent).then(|| Pace::begin(spare, is_awaited.clone()));
-                let user = queue.as_deref().map_or(DiskUser::Copies, Queue::user);
+                let is_urgent = queue.as_deref().is_some_and(SlotQueue::is_urgent);
+                let pace = (!is_urgent).then(|| BackgroundPace::begin(spare, is_awaited.clone()));
+                let user = queue.as_deref().map_or(DiskUser::Copies, SlotQueue::user);
                 let share = DiskShare::new(&spare.budget, user);
-                let rest = files.at_pace(share, pace.filter(Pace::is_needed), |files| {
+                let rest = files.at_pace(share, pace.filter(BackgroundPace::is_needed), |files| {
                     files.free_removed();
                     if let Some(queue) = queue {
                         queue.step(files, clock);
@@ -154,7 +154,7 @@ fn work(
 
 /// The jobs of one job slot. The first one is under way.
 #[derive(Default)]
-struct Queue {
+struct SlotQueue {
     jobs: VecDeque<QueuedJob>,
     /// How many steps the thread has done since this job slot last had a turn.
     waited: u64,
@@ -176,7 +176,7 @@ impl AsRef<[u8]> for CountedPack {
     }
 }
 
-impl Queue {
+impl SlotQueue {
     /// Whether this job slot can do a step. The thread never blocks on the network, so the job slot
     /// pauses while too many packs wait for their upload.
     fn has_work(&self) -> bool {
@@ -229,7 +229,7 @@ impl Queue {
 /// A queue for each [`JobSlot`].
 #[derive(Default)]
 struct JobSlots {
-    queues: [Queue; 4],
+    queues: [SlotQueue; 4],
 }
 
 impl JobSlots {
@@ -249,7 +249,7 @@ impl JobSlots {
     }
 
     /// The job slot that does the next step: the one that has waited longest, by its weight.
-    fn take_turn(&mut self, only_urgent: bool) -> Option<&mut Queue> {
+    fn take_turn(&mut self, only_urgent: bool) -> Option<&mut SlotQueue> {
         self.queues.iter_mut().for_each(|queue| queue.waited += 1);
         let is_urgent = self.queues[JobSlot::Settle as usize].is_urgent();
         let weight = |job_slot| {
@@ -282,7 +282,7 @@ mod tests {
             may_use_reserve: true,
         };
         let task = Task::Settle(Settle::new(stretch, Vec::new(), [DenseId(0); 3]));
-        let job = Box::new(Job::new(group, task, is_urgent, 0));
+        let job = Box::new(DenseJob::new(group, task, is_urgent, 0));
         QueuedJob { job, report_to: channel::unbounded().0 }
     }
 

@@ -68,12 +68,12 @@ pub(crate) fn free_bytes(dir: &Path) -> u64 {
 }
 
 /// A Raft group, and the names of the files in its directory.
-pub struct Listed {
+pub struct GroupFileNames {
     pub group: RaftGroupId,
     pub names: Vec<String>,
 }
 
-impl Listed {
+impl GroupFileNames {
     /// Whether other nodes have taken the group over.
     fn is_gone(&self) -> bool {
         self.names.iter().any(|name| name == GONE)
@@ -87,8 +87,9 @@ fn group_ids(data_dir: &Path) -> Vec<RaftGroupId> {
 }
 
 /// Lists the Raft groups that have a directory in `data_dir`, with their files.
-pub fn groups(data_dir: &Path) -> Vec<Listed> {
-    let list = |group| Some(Listed { group, names: names_in(&group_dir(data_dir, group)).ok()? });
+pub fn groups(data_dir: &Path) -> Vec<GroupFileNames> {
+    let list =
+        |group| Some(GroupFileNames { group, names: names_in(&group_dir(data_dir, group)).ok()? });
     group_ids(data_dir).into_iter().filter_map(list).collect()
 }
 
@@ -103,7 +104,7 @@ fn file_bytes(data_dir: &Path, group: RaftGroupId, name: &str) -> u64 {
 
 /// How much space a data directory has, or could get: its files, and the free space of its disk.
 pub(crate) fn capacity(data_dir: &Path) -> u64 {
-    let files = groups(data_dir).into_iter().flat_map(|Listed { group, names }| {
+    let files = groups(data_dir).into_iter().flat_map(|GroupFileNames { group, names }| {
         names.into_iter().map(move |name| group_dir(data_dir, group).join(name))
     });
     let found = files.filter_map(|path| fs::metadata(path).ok());
@@ -127,7 +128,7 @@ pub(crate) fn measure(data_dir: &Path, ring: Ring) -> Option<DiskSpace> {
 
 /// The free space of a disk, and the reservations on it, in bytes.
 #[derive(Clone, Copy, Debug)]
-struct Room {
+struct FreeSpace {
     free: u64,
     recycled_segments: u64,
     /// How much of a segment is used before the journal goes on in the next one.
@@ -139,8 +140,8 @@ struct Room {
     reserve: u64,
 }
 
-impl Room {
-    fn of(data_dir: &Path, groups: &[Listed], ring: Ring) -> Room {
+impl FreeSpace {
+    fn of(data_dir: &Path, groups: &[GroupFileNames], ring: Ring) -> FreeSpace {
         let journals = groups.iter().filter(|listed| !listed.is_gone()).count();
         let mut segment = ring.used_segment_bytes(journals);
         // If few journals have partitions, they may use whole segments beyond their equal shares.
@@ -153,7 +154,7 @@ impl Room {
         let mut recycled_segments = 0;
         let mut checkpoint = 0;
         let mut beyond = 0;
-        for Listed { group, names } in groups {
+        for GroupFileNames { group, names } in groups {
             recycled_segments += count(names, "spare-") * ring.segment_bytes;
             checkpoint = file_bytes(data_dir, *group, "checkpoint").max(checkpoint);
             beyond += count(names, "segment-").saturating_sub(SEGMENTS_AHEAD + 1) * segment;
@@ -165,7 +166,7 @@ impl Room {
         }
         let checkpoint = checkpoint + CHECKPOINT_GROWTH_BYTES;
         let reserve = beyond.min(segment);
-        Room { free: free_bytes(data_dir), recycled_segments, segment, checkpoint, reserve }
+        FreeSpace { free: free_bytes(data_dir), recycled_segments, segment, checkpoint, reserve }
     }
 
     fn with_recycled(&self) -> u64 {
@@ -183,7 +184,10 @@ impl Room {
 }
 
 /// Whether the oldest segment of a journal, which is settled next, has all of its disk space.
-fn begins_with_whole_segment(data_dir: &Path, Listed { group, names }: &Listed) -> bool {
+fn begins_with_whole_segment(
+    data_dir: &Path,
+    GroupFileNames { group, names }: &GroupFileNames,
+) -> bool {
     let oldest = names.iter().filter(|name| segment_of_name(name, "segment-").is_some()).min();
     oldest.is_some_and(|name| allocated(&group_dir(data_dir, *group).join(name)).is_none())
 }
@@ -202,7 +206,7 @@ pub(crate) fn make_for_dense(
     bytes: u64,
     frees_space: bool,
 ) -> io::Result<u64> {
-    let room = Room::of(data_dir, &groups(data_dir), ring);
+    let room = FreeSpace::of(data_dir, &groups(data_dir), ring);
     let leaves = room.left_by_dense(frees_space);
     require(room.with_recycled(), bytes + leaves)?;
     if room.free < bytes + room.checkpoint {
@@ -214,7 +218,8 @@ pub(crate) fn make_for_dense(
 /// Whether the file of a removed segment may be reused as a new segment. If settling
 /// has used up its reserve of disk space, the file must stay to replace that reserve.
 pub(crate) fn may_reuse(data_dir: &Path, ring: Ring) -> bool {
-    let (room, segment_bytes) = (Room::of(data_dir, &groups(data_dir), ring), ring.segment_bytes);
+    let (room, segment_bytes) =
+        (FreeSpace::of(data_dir, &groups(data_dir), ring), ring.segment_bytes);
     room.free / 2 >= segment_bytes
         || room.reserve == 0
         || room.with_recycled() >= segment_bytes + room.reserve + room.checkpoint
@@ -230,10 +235,10 @@ pub fn check(data_dir: &Path, ring: Ring, group: RaftGroupId, bytes: u64) -> io:
         return check_copy(data_dir, bytes);
     }
     let groups = groups(data_dir);
-    let lacks_all = |listed: &&Listed| count(&listed.names, "segment-") == 0;
+    let lacks_all = |listed: &&GroupFileNames| count(&listed.names, "segment-") == 0;
     let is_first = groups.iter().filter(lacks_all).any(|listed| listed.group == group);
     let others = groups.iter().filter(lacks_all).filter(|listed| !listed.is_gone());
-    let room = Room::of(data_dir, &groups, ring);
+    let room = FreeSpace::of(data_dir, &groups, ring);
     let kept = if is_first { 0 } else { others.count() as u64 * FIRST_PART_BYTES + room.reserve };
     require(room.free, bytes + kept + room.checkpoint)
 }
@@ -315,7 +320,7 @@ pub(crate) fn remove_where(data_dir: &Path, chosen: fn(&str) -> bool) -> bool {
 /// Deletes the files of one Raft group whose names are `chosen`. Returns whether there were any.
 pub(crate) fn remove_listed(
     data_dir: &Path,
-    Listed { group, names }: &Listed,
+    GroupFileNames { group, names }: &GroupFileNames,
     chosen: fn(&str) -> bool,
 ) -> bool {
     let mut any = false;
@@ -430,7 +435,7 @@ mod tests {
         let ring = Ring { disk_bytes: 48 << 25, ..ring(32 << 20) };
         let path = segment_path(&dir, RaftGroupId(7), SegmentId(4));
         File::create(&path).unwrap().set_len(BYTES).unwrap();
-        let segment = || Room::of(&dir, &groups(&dir), ring).segment;
+        let segment = || FreeSpace::of(&dir, &groups(&dir), ring).segment;
         assert_eq!(segment(), 13 << 20);
         fill_holes(&path).unwrap();
         assert_eq!(segment(), 32 << 20);
@@ -446,7 +451,7 @@ mod tests {
             fs::write(dir.join("vote"), []).unwrap();
         }
         assert!(remove_recycled(&dir));
-        for Listed { names, .. } in groups(&dir) {
+        for GroupFileNames { names, .. } in groups(&dir) {
             assert_eq!(names, ["vote"]);
         }
     }

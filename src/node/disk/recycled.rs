@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::disk_room::{self, Listed, count};
+use super::disk_room::{self, GroupFileNames, count};
 use super::in_place::copies_on_write;
 use super::removed::remove_later;
 use super::ring::Ring;
@@ -28,10 +28,10 @@ const SEGMENTS_PER_RECYCLED: u64 = 8;
 impl Ring {
     /// Whether these Raft groups have more segments and recycled segments than `--journal-bytes`
     /// allows.
-    fn is_exceeded(self, groups: &[Listed]) -> bool {
+    fn is_exceeded(self, groups: &[GroupFileNames]) -> bool {
         let files = groups
             .iter()
-            .map(|Listed { names, .. }| count(names, "segment-") + count(names, "spare-"));
+            .map(|GroupFileNames { names, .. }| count(names, "segment-") + count(names, "spare-"));
         let shared =
             files.map(|files| files.saturating_sub(1 + SEGMENTS_AHEAD + RECYCLED_SEGMENTS_MIN));
         shared.sum::<u64>() * self.segment_bytes > self.journal_bytes
@@ -62,7 +62,11 @@ impl Erasing {
     pub(crate) fn erase(&self, data_dir: &Path, group: RaftGroupId) {
         if self.groups().contains(&group) {
             let names = names_in(&group_dir(data_dir, group)).unwrap_or_default();
-            disk_room::remove_listed(data_dir, &Listed { group, names }, disk_room::is_unused);
+            disk_room::remove_listed(
+                data_dir,
+                &GroupFileNames { group, names },
+                disk_room::is_unused,
+            );
         }
     }
 }
@@ -155,7 +159,8 @@ pub fn remove_segment(
     let mut groups = disk_room::groups(data_dir);
     while ring.is_exceeded(&groups) {
         let richest = groups.iter_mut().max_by_key(|listed| surplus(&listed.names));
-        let Some(Listed { group, names }) = richest.filter(|listed| surplus(&listed.names) > 0)
+        let Some(GroupFileNames { group, names }) =
+            richest.filter(|listed| surplus(&listed.names) > 0)
         else {
             break;
         };

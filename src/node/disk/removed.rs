@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use nix::libc;
 
-use super::disk_room::{self, Listed};
+use super::disk_room::{self, GroupFileNames};
 use super::recycled::{RECYCLED_SEGMENTS_MIN, reuses_files, revive};
 use crate::data_dir::{group_dir, is_removed, remove_if_there, removed_path};
 use crate::os::aligned::sync_dir;
@@ -81,7 +81,7 @@ impl Removed {
 
     fn list(&mut self) {
         self.listed.clear();
-        for Listed { group, mut names } in disk_room::groups(&self.data_dir) {
+        for GroupFileNames { group, mut names } in disk_room::groups(&self.data_dir) {
             let dir = group_dir(&self.data_dir, group);
             let mut recycled_segments = disk_room::count(&names, "spare-");
             let wanted = if reuses_files(&dir, &names) { RECYCLED_SEGMENTS_MIN } else { 0 };

@@ -83,7 +83,7 @@ pub enum FileJob {
 }
 
 /// A job for a helper thread, and the mailbox of the shard that gets the answer.
-struct Request {
+struct SegmentRequest {
     job: FileJob,
     answer_to: Mailbox,
 }
@@ -91,12 +91,12 @@ struct Request {
 /// Sends jobs to the helper threads of a node. They end when the last copy of this is dropped.
 #[derive(Clone)]
 pub struct FileHelper {
-    segments: channel::Sender<Request>,
+    segments: channel::Sender<SegmentRequest>,
     // Checkpoints have their own thread, so that they needn't wait until a segment is filled with
     // zeros.
-    checkpoints: channel::Sender<Request>,
+    checkpoints: channel::Sender<SegmentRequest>,
     // The growth of a segment has its own thread, since its journal has little space ahead.
-    parts: channel::Sender<Request>,
+    parts: channel::Sender<SegmentRequest>,
     filling: mpsc::Sender<Filling>,
     segment_bytes: u64,
     pub budget: Arc<DiskBudget>,
@@ -169,7 +169,7 @@ impl FileHelper {
             | FileJob::RememberNodes { .. } => &self.segments,
         };
         // Sending can't fail, since the thread only ends when all senders are gone.
-        let _ = thread.unbounded_send(Request { job, answer_to });
+        let _ = thread.unbounded_send(SegmentRequest { job, answer_to });
     }
 }
 
@@ -180,11 +180,11 @@ fn start_thread(
     mut zeros: Zeros,
     erasing: Erasing,
     dense: DenseWorker,
-) -> io::Result<channel::Sender<Request>> {
-    let (sender, mut jobs) = channel::blocking::<Request>()?;
+) -> io::Result<channel::Sender<SegmentRequest>> {
+    let (sender, mut jobs) = channel::blocking::<SegmentRequest>()?;
     let data_dir = data_dir.to_path_buf();
     std::thread::Builder::new().name(name.to_string()).spawn(move || {
-        while let Ok(Request { job, answer_to }) = jobs.wait(None) {
+        while let Ok(SegmentRequest { job, answer_to }) = jobs.wait(None) {
             let may_remove_recycled =
                 matches!(job, FileJob::Remove { .. } | FileJob::Shrink { .. });
             if let Some(answer) = run(&data_dir, ring, &mut zeros, &erasing, job) {

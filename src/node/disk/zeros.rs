@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use rustc_hash::FxHashMap;
 
-use super::budget::spare_time::{Pace, SpareTime};
+use super::budget::spare_time::{BackgroundPace, SpareTime};
 use super::budget::{DiskShare, DiskUser, Traffic};
 use crate::data_dir::segment_path;
 use crate::os::aligned::AlignedMemory;
@@ -93,13 +93,14 @@ impl Zeros {
     pub fn write(&mut self, file: &File, bytes: Range<u64>, waits: bool) -> io::Result<u64> {
         let began = Instant::now();
         let mut at = bytes.start;
-        let mut pace = (!waits).then(|| Pace::begin(&self.spare, Arc::default()));
+        let mut pace = (!waits).then(|| BackgroundPace::begin(&self.spare, Arc::default()));
         let mut share = DiskShare::new(&self.spare.budget, DiskUser::Copies);
         while at < bytes.end
             && !self.is_busy(Instant::now())
             && (waits || (began.elapsed() < TIME_MAX && !self.is_any_needed()))
         {
-            let piece = pace.as_ref().map_or(BLOCK_BYTES, Pace::piece_bytes).min(BLOCK_BYTES);
+            let piece =
+                pace.as_ref().map_or(BLOCK_BYTES, BackgroundPace::piece_bytes).min(BLOCK_BYTES);
             let piece = (bytes.end - at).min(piece as u64) as usize;
             let piece_began = Instant::now();
             file.write_all_at(&ZEROS.bytes()[..piece], at)?;

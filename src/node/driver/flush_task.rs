@@ -35,12 +35,12 @@ pub struct SyncQueue {
 
 #[derive(Default)]
 struct GroupSync {
-    waiting: Vec<Written>,
+    waiting: Vec<FinishedWrite>,
     running: usize,
 }
 
 /// A write that is done, but not yet known to be durable.
-struct Written {
+struct FinishedWrite {
     write: WriteId,
     file: Rc<DirectFile>,
     began: Time,
@@ -71,7 +71,7 @@ pub fn write_journal(
                 report(&io, group, write, began, Err(replaced(&io.files.path(key))));
             }
             Ok(file) if io.files.durability() == Durability::Fdatasync => {
-                sync_and_report(&io, group, Written { write, file, began }).await;
+                sync_and_report(&io, group, FinishedWrite { write, file, began }).await;
             }
             Ok(_) => report(&io, group, write, began, Ok(())),
             Err(failure) => report(&io, group, write, began, Err(failure)),
@@ -128,7 +128,7 @@ async fn write_buffer(
 /// Adds a write to those of its group that wait for an fdatasync. If fewer than `SYNCS_MAX` are
 /// under way, this task does one, and continues as long as more writes arrive. A sync covers
 /// everything that was written before it began.
-async fn sync_and_report(io: &ShardIo, group: RaftGroupId, written: Written) {
+async fn sync_and_report(io: &ShardIo, group: RaftGroupId, written: FinishedWrite) {
     {
         let mut groups = io.syncs.groups.borrow_mut();
         let sync = groups.entry(group).or_default();
@@ -157,8 +157,12 @@ async fn sync_and_report(io: &ShardIo, group: RaftGroupId, written: Written) {
 
 /// Syncs each file of these writes once. The writes span two files when a journal moves to its next
 /// segment.
-async fn sync_files(io: &ShardIo, group: RaftGroupId, writes: &[Written]) -> Result<(), IoFailure> {
-    for (nth, Written { file, .. }) in writes.iter().enumerate() {
+async fn sync_files(
+    io: &ShardIo,
+    group: RaftGroupId,
+    writes: &[FinishedWrite],
+) -> Result<(), IoFailure> {
+    for (nth, FinishedWrite { file, .. }) in writes.iter().enumerate() {
         if writes[..nth].iter().any(|before| Rc::ptr_eq(&before.file, file)) {
             continue;
         }

@@ -11,7 +11,7 @@ use super::shard_io::ShardIo;
 use crate::disk::budget::DiskUser;
 use crate::disk::failure::is_bad_sector;
 use crate::disk::journal_files::{FileKey, Use};
-use crate::net::frames::{Budget, Reservation};
+use crate::net::frames::{FrameBudget, Reservation};
 use crate::os::executor::{sleep, spawn_local};
 use hutong_core::journal::buffer::Buffer;
 use hutong_core::shard::input::{Input, IoFailure};
@@ -27,14 +27,14 @@ const UNREAD_PAUSES_MAX: u32 = 100;
 /// Keeps the reads for consumers from getting ahead of the sockets. Otherwise each consumer that
 /// lags would hold megabytes. To the core, this looks like a slow disk.
 pub struct ReadGate {
-    under_way: Rc<Budget>,
+    under_way: Rc<FrameBudget>,
     unread_bytes_max: usize,
 }
 
 impl ReadGate {
     /// The gate of a shard with these sizes, if it needs one.
     pub fn of(memory: &MemorySizes) -> Option<ReadGate> {
-        let under_way = Budget::new(memory.consumer_reads?);
+        let under_way = FrameBudget::new(memory.consumer_reads?);
         Some(ReadGate { under_way, unread_bytes_max: memory.unsent })
     }
 

@@ -21,10 +21,10 @@ use crate::counters::Counters;
 use crate::disk::budget::{Control, DiskUser, ReadQueue};
 use crate::disk::journal_files::JournalFiles;
 use crate::disk::segment_files::FileHelper;
-use crate::mail::{Mailbox, Post, Question, ShardReport, WriteRules};
+use crate::mail::{Mailbox, Post, ShardQuestion, ShardReport, WriteRules};
 use crate::net::buffers::{self, ReadBuffer};
 use crate::net::connection::Connection;
-use crate::net::frames::{Budget, Budgets, READ_BYTES};
+use crate::net::frames::{Budgets, FrameBudget, READ_BYTES};
 use crate::net::unauthenticated::Unauthenticated;
 use crate::os::clock::Clock;
 use crate::os::disk_memory::release_idle_memory;
@@ -82,7 +82,7 @@ pub struct ShardIo {
     pub unauthenticated: RefCell<Unauthenticated>,
     pub tls: RefCell<ShardTls>,
     /// Bounds the steps of TLS handshakes that this shard has handed to other threads.
-    pub handshakes: Rc<Budget>,
+    pub handshakes: Rc<FrameBudget>,
     pub access: RefCell<AccessHelpers>,
     pub cache: RefCell<ShardCache>,
     pub files: JournalFiles,
@@ -95,7 +95,7 @@ pub struct ShardIo {
     /// When the last turn had finished all its outputs.
     turn_end: Cell<Time>,
     /// Questions of the metrics that wait for an answer.
-    questions: RefCell<Vec<Question>>,
+    questions: RefCell<Vec<ShardQuestion>>,
     connections_made: Cell<u64>,
     pub stopping: Cell<bool>,
     listeners: RefCell<Vec<Waker>>,
@@ -131,7 +131,7 @@ impl ShardIo {
             descriptors_max: host::descriptors_for_clients(mailboxes.len()),
             unauthenticated: RefCell::default(),
             tls: RefCell::default(),
-            handshakes: Budget::new(HANDSHAKE_STEPS_MAX),
+            handshakes: FrameBudget::new(HANDSHAKE_STEPS_MAX),
             access: RefCell::default(),
             cache: RefCell::default(),
             files,
@@ -256,7 +256,7 @@ impl ShardIo {
     }
 
     /// Requests an answer at the end of the next turn.
-    pub fn ask(&self, question: Question) {
+    pub fn ask(&self, question: ShardQuestion) {
         self.questions.borrow_mut().push(question);
         self.inbox.wake_driver();
     }
@@ -265,7 +265,7 @@ impl ShardIo {
     pub fn answer(&self, shard: &Shard) {
         for question in self.questions.take() {
             match question {
-                Question::Report(reply) if !reply.is_disconnected() => {
+                ShardQuestion::Report(reply) if !reply.is_disconnected() => {
                     let clock = nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID;
                     let core = shard.numbers();
                     let cpu = clock.now().map(Duration::from).unwrap_or_default();
@@ -274,30 +274,30 @@ impl ShardIo {
                     let report = ShardReport { core, transactions, counters, cpu };
                     let _ = reply.try_send(Box::new(report));
                 }
-                Question::Offsets(from, reply) if !reply.is_disconnected() => {
+                ShardQuestion::Offsets(from, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.committed_offsets(&from));
                 }
-                Question::Ends(group, from, reply) if !reply.is_disconnected() => {
+                ShardQuestion::Ends(group, from, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.ends(group, from));
                 }
-                Question::Bucket(reply) => _ = reply.try_send(shard.bucket_facts()),
-                Question::Backup(call, reply) => _ = reply.try_send(shard.tell_backup(&call)),
-                Question::Readiness(reply) => {
+                ShardQuestion::Bucket(reply) => _ = reply.try_send(shard.bucket_facts()),
+                ShardQuestion::Backup(call, reply) => _ = reply.try_send(shard.tell_backup(&call)),
+                ShardQuestion::Readiness(reply) => {
                     let _ = reply.try_send(shard.readiness());
                 }
-                Question::Stats(reply) if !reply.is_disconnected() => {
+                ShardQuestion::Stats(reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.stats());
                 }
-                Question::Surroundings(reply) => {
+                ShardQuestion::Surroundings(reply) => {
                     let _ = reply.try_send(shard.surroundings());
                 }
-                Question::WriteRules(topic, reply) => {
+                ShardQuestion::WriteRules(topic, reply) => {
                     let _ = reply.try_send(WriteRules::of(shard.catalog(), &topic));
                 }
-                Question::Queues(from, wallclock, reply) if !reply.is_disconnected() => {
+                ShardQuestion::Queues(from, wallclock, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.queues(from, wallclock));
                 }
-                Question::Topics(from, reply) if !reply.is_disconnected() => {
+                ShardQuestion::Topics(from, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.topic_sizes(from));
                 }
                 _ => {}

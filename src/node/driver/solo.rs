@@ -15,7 +15,7 @@ use crate::disk::ring::Ring;
 use crate::disk::segment_files::FileHelper;
 use crate::net::listener::{BoundSockets, accept_clients, bind_all};
 use crate::os::clock::Clock;
-use crate::os::executor::{Refusal, chosen_io, spawn_local, start_executor, try_io_uring};
+use crate::os::executor::{UringRefusal, chosen_io, spawn_local, start_executor, try_io_uring};
 use crate::os::{channel, host};
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::{ListenerId, ShardId};
@@ -36,7 +36,7 @@ pub fn serve_alone<C: Core>(
     // A tool has no log for the executor's warning about epoll, but its measurements depend on the
     // kind of I/O. So the warning is printed here.
     if chosen_io()? == Io::Auto
-        && let Err(Refusal { cause, cure, .. }) = try_io_uring()
+        && let Err(UringRefusal { cause, cure, .. }) = try_io_uring()
     {
         eprintln!("{cause}, so this tool runs on epoll; for io_uring, {cure}");
     }

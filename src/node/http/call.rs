@@ -8,32 +8,32 @@ use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use tokio::time::Instant;
 
-use super::message::{Response, Route};
+use super::message::{ConnectionEnds, Response};
 use hutong_protocol::limits::HTTP_REQUEST_BYTES_MAX;
 
 /// Why a request isn't carried out, as a status of HTTP and a sentence.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct HttpRefusal {
     pub status: u16,
     pub why: String,
 }
 
-impl Refusal {
+impl HttpRefusal {
     /// A refusal with this status and reason.
-    pub fn new(status: u16, why: impl Into<String>) -> Refusal {
-        Refusal { status, why: why.into() }
+    pub fn new(status: u16, why: impl Into<String>) -> HttpRefusal {
+        HttpRefusal { status, why: why.into() }
     }
 }
 
-impl From<Refusal> for Response {
-    fn from(Refusal { status, why }: Refusal) -> Response {
+impl From<HttpRefusal> for Response {
+    fn from(HttpRefusal { status, why }: HttpRefusal) -> Response {
         Response::error(status, why + "\n")
     }
 }
 
 /// The state of a connection.
-pub(super) struct Client {
-    pub route: Route,
+pub(super) struct HttpClient {
+    pub route: ConnectionEnds,
     connected: Instant,
     timeout: Duration,
     /// When the connection is closed, unless its request gets to the next step.
@@ -44,11 +44,11 @@ pub(super) struct Client {
     room: Rc<Cell<usize>>,
 }
 
-impl Client {
-    pub fn new(route: Route, timeout: Duration, room: Rc<Cell<usize>>) -> Client {
+impl HttpClient {
+    pub fn new(route: ConnectionEnds, timeout: Duration, room: Rc<Cell<usize>>) -> HttpClient {
         let connected = Instant::now();
         let (deadline, is_at_work) = (Cell::new(connected + timeout), Cell::new(false));
-        Client { route, connected, timeout, deadline, is_at_work, room }
+        HttpClient { route, connected, timeout, deadline, is_at_work, room }
     }
 
     /// Begins the next step of a request.
@@ -60,13 +60,13 @@ impl Client {
 /// A site's handle of a request. The memory that the request has taken counts until it is dropped.
 pub struct Call {
     body: Incoming,
-    client: Rc<Client>,
+    client: Rc<HttpClient>,
     /// The bytes that the request holds in memory.
     bytes: usize,
 }
 
 impl Call {
-    pub(super) fn new(body: Incoming, client: Rc<Client>) -> Call {
+    pub(super) fn new(body: Incoming, client: Rc<HttpClient>) -> Call {
         Call { body, client, bytes: 0 }
     }
 
@@ -89,9 +89,9 @@ impl Call {
     ///
     /// # Errors
     /// As soon as the body is known to be too large, to be cut off, or to find no room.
-    pub async fn body(&mut self, bytes_max: usize) -> Result<Vec<u8>, Refusal> {
+    pub async fn body(&mut self, bytes_max: usize) -> Result<Vec<u8>, HttpRefusal> {
         let too_large = || {
-            Refusal::new(
+            HttpRefusal::new(
                 413,
                 format!("the body has more than {bytes_max} bytes: send a smaller one"),
             )
@@ -102,7 +102,7 @@ impl Call {
         let mut body = Vec::new();
         while let Some(frame) = self.body.frame().await {
             let why = "the body is cut off, or its chunks are malformed: send it again";
-            let frame = frame.map_err(|_| Refusal::new(400, why))?;
+            let frame = frame.map_err(|_| HttpRefusal::new(400, why))?;
             let Some(piece) = frame.data_ref() else { continue };
             if piece.len() > bytes_max - body.len() {
                 return Err(too_large());
@@ -118,11 +118,11 @@ impl Call {
     ///
     /// # Errors
     /// If the site's requests hold too much together.
-    pub fn hold(&mut self, bytes: usize) -> Result<(), Refusal> {
+    pub fn hold(&mut self, bytes: usize) -> Result<(), HttpRefusal> {
         let more = counted(self.bytes + bytes) - counted(self.bytes);
         let why = "the node holds too many large bodies at once: try again";
         let left = self.client.room.get().checked_sub(more);
-        self.client.room.set(left.ok_or_else(|| Refusal::new(503, why))?);
+        self.client.room.set(left.ok_or_else(|| HttpRefusal::new(503, why))?);
         self.bytes += bytes;
         Ok(())
     }

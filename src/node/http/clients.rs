@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::sleep;
 
-use super::call::Client;
-use super::message::Route;
+use super::call::HttpClient;
+use super::message::ConnectionEnds;
 use super::{SHORTAGE_PAUSE, Site, connection};
 
 /// How often a site drops cached data that is no longer used.
@@ -22,14 +22,14 @@ const ROOM_PAUSE: Duration = Duration::from_millis(2);
 
 /// The open connections of a site, with their tasks.
 #[derive(Default)]
-struct Clients {
-    all: RefCell<Vec<(Rc<Client>, JoinHandle<()>)>>,
+struct SiteConnections {
+    all: RefCell<Vec<(Rc<HttpClient>, JoinHandle<()>)>>,
     has_accepted: Notify,
 }
 
 /// Serves the clients of a port for ever.
 pub(super) async fn accept<S: Site>(listener: TcpListener, site: S) {
-    let (site, clients) = (Rc::new(site), Rc::new(Clients::default()));
+    let (site, clients) = (Rc::new(site), Rc::new(SiteConnections::default()));
     let room = Rc::new(Cell::new(site.bodies_bytes_max()));
     spawn_local(tidy(site.clone(), clients.clone()));
     loop {
@@ -45,8 +45,9 @@ pub(super) async fn accept<S: Site>(listener: TcpListener, site: S) {
         };
         let Ok(to) = socket.set_nodelay(true).and(socket.local_addr()) else { continue };
         clients.make_room(S::CLIENTS_MAX).await;
-        let route = Route { client: from.ip().to_canonical(), server: to.ip().to_canonical() };
-        let client = Rc::new(Client::new(route, S::CLIENT_TIMEOUT, room.clone()));
+        let route =
+            ConnectionEnds { client: from.ip().to_canonical(), server: to.ip().to_canonical() };
+        let client = Rc::new(HttpClient::new(route, S::CLIENT_TIMEOUT, room.clone()));
         let task = spawn_local(connection::serve(site.clone(), socket, client.clone()));
         clients.all.borrow_mut().push((client, task));
         clients.has_accepted.notify_one();
@@ -54,7 +55,7 @@ pub(super) async fn accept<S: Site>(listener: TcpListener, site: S) {
 }
 
 /// Lets the site tidy up as long as it has clients or cached data. An idle site sets no timer.
-async fn tidy<S: Site>(site: Rc<S>, clients: Rc<Clients>) {
+async fn tidy<S: Site>(site: Rc<S>, clients: Rc<SiteConnections>) {
     loop {
         sleep(TIDY_PERIOD).await;
         if !site.tidy() && clients.count() == 0 {
@@ -63,7 +64,7 @@ async fn tidy<S: Site>(site: Rc<S>, clients: Rc<Clients>) {
     }
 }
 
-impl Clients {
+impl SiteConnections {
     fn count(&self) -> usize {
         let mut all = self.all.borrow_mut();
         all.retain(|(_, task)| !task.is_finished());

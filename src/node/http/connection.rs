@@ -15,9 +15,9 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Site;
-use super::call::{Call, Client};
+use super::call::{Call, HttpClient};
 use super::message::{Request, Response};
-use super::stream::Stream;
+use super::stream::HttpStream;
 use hutong_protocol::limits::{HTTP_HEADERS_MAX, HTTP_REQUEST_BYTES_MAX};
 
 /// How long to wait for the client to close after the last response. A socket that is closed with
@@ -26,7 +26,7 @@ const LINGER: Duration = Duration::from_secs(2);
 /// The most bytes that a connection reads ahead.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 
-pub(super) async fn serve<S: Site>(site: Rc<S>, socket: TcpStream, client: Rc<Client>) {
+pub(super) async fn serve<S: Site>(site: Rc<S>, socket: TcpStream, client: Rc<HttpClient>) {
     // One timer follows all deadlines of the connection, so a request sets none.
     let deadline_passes = async {
         while client.deadline.get() > Instant::now() {
@@ -36,10 +36,10 @@ pub(super) async fn serve<S: Site>(site: Rc<S>, socket: TcpStream, client: Rc<Cl
     futures_lite::future::or(converse(&*site, socket, &client), deadline_passes).await;
 }
 
-async fn converse<S: Site>(site: &S, socket: TcpStream, client: &Rc<Client>) {
+async fn converse<S: Site>(site: &S, socket: TcpStream, client: &Rc<HttpClient>) {
     let handshake = site.handshake();
     let needs_tls = handshake.is_some();
-    let Ok(mut stream) = Stream::accept(socket, handshake).await else { return };
+    let Ok(mut stream) = HttpStream::accept(socket, handshake).await else { return };
     let lacks_tls = needs_tls && !stream.is_tls();
     let service = service_fn(move |request: hyper::Request<Incoming>| async move {
         client.renew();
@@ -66,7 +66,7 @@ async fn converse<S: Site>(site: &S, socket: TcpStream, client: &Rc<Client>) {
     let _ = timeout(LINGER, linger(stream)).await;
 }
 
-async fn linger(mut stream: Stream) {
+async fn linger(mut stream: HttpStream) {
     let _ = stream.shutdown().await;
     let (mut socket, mut ignored) = (stream.into_socket(), vec![0; HTTP_REQUEST_BYTES_MAX]);
     while matches!(socket.read(&mut ignored).await, Ok(1..)) {}

@@ -10,7 +10,7 @@ use hyper::{Method, StatusCode};
 
 /// The two ends of a connection.
 #[derive(Clone, Copy, Debug)]
-pub struct Route {
+pub struct ConnectionEnds {
     pub client: IpAddr,
     pub server: IpAddr,
 }
@@ -18,7 +18,7 @@ pub struct Route {
 /// A request.
 #[derive(Debug)]
 pub struct Request {
-    pub route: Route,
+    pub route: ConnectionEnds,
     /// HEAD counts as GET. The server leaves the body of its response out.
     pub method: String,
     pub path: String,
@@ -30,7 +30,7 @@ pub struct Request {
 }
 
 impl Request {
-    pub(super) fn new(head: Parts, route: Route) -> Request {
+    pub(super) fn new(head: Parts, route: ConnectionEnds) -> Request {
         let method = if head.method == Method::HEAD { Method::GET } else { head.method };
         Request {
             route,

@@ -28,11 +28,11 @@ use std::time::Duration;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tokio::runtime::{Builder, LocalOptions};
 
-pub use call::{Call, Refusal};
+pub use call::{Call, HttpRefusal};
 use hutong_tls::server::Handshake;
 pub use jobs::{Jobs, Priority};
-pub use message::{Request, Response, Route};
-pub use stream::Stream;
+pub use message::{ConnectionEnds, Request, Response};
+pub use stream::HttpStream;
 
 /// How long to wait if the system has no thread or no file descriptor left.
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(100);

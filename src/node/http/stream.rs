@@ -13,25 +13,25 @@ use hutong_tls::server::{HANDSHAKE_BYTE, Handshake};
 use hutong_tls::session::Session;
 
 /// A connection whose TLS handshake, if it has one, is done.
-pub struct Stream {
+pub struct HttpStream {
     socket: TcpStream,
     session: Option<Session>,
 }
 
-impl Stream {
+impl HttpStream {
     /// Does the server's side of a handshake. A client that begins in plain text gets a stream
     /// without TLS, so that it can be told of its mistake.
     pub(super) async fn accept(
         mut socket: TcpStream,
         handshake: Option<Handshake>,
-    ) -> io::Result<Stream> {
+    ) -> io::Result<HttpStream> {
         let Some(mut handshake) = handshake.map(Box::new) else {
-            return Ok(Stream { socket, session: None });
+            return Ok(HttpStream { socket, session: None });
         };
         let mut wire = vec![0; RECORD_BYTES_MAX];
         socket.peek(&mut wire[..1]).await?;
         if wire[0] != HANDSHAKE_BYTE {
-            return Ok(Stream { socket, session: None });
+            return Ok(HttpStream { socket, session: None });
         }
         loop {
             let read = socket.read(&mut wire).await?;
@@ -43,7 +43,7 @@ impl Stream {
             // If the handshake has failed, the reply is its alert.
             socket.write_all(&reply).await?;
             if let Some((session, _)) = step? {
-                return Ok(Stream { socket, session: Some(session) });
+                return Ok(HttpStream { socket, session: Some(session) });
             }
         }
     }
@@ -52,10 +52,10 @@ impl Stream {
     ///
     /// # Errors
     /// If the system can't watch another socket.
-    pub fn adopt(stream: ClientStream) -> io::Result<Stream> {
+    pub fn adopt(stream: ClientStream) -> io::Result<HttpStream> {
         let (socket, session) = stream.into_parts();
         socket.set_nonblocking(true)?;
-        Ok(Stream { socket: TcpStream::from_std(socket)?, session })
+        Ok(HttpStream { socket: TcpStream::from_std(socket)?, session })
     }
 
     pub(super) fn is_tls(&self) -> bool {
@@ -67,13 +67,13 @@ impl Stream {
     }
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for HttpStream {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Stream { socket, session } = self.get_mut();
+        let HttpStream { socket, session } = self.get_mut();
         let Some(session) = session else { return Pin::new(socket).poll_read(context, into) };
         let mut socket = Polled { socket, context };
         let read = session.read(into.initialize_unfilled(), |wire| socket.read(wire));
@@ -81,7 +81,7 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for HttpStream {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -96,7 +96,7 @@ impl AsyncWrite for Stream {
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         ready!(self.as_mut().poll_flush(context))?;
-        let Stream { socket, session } = self.get_mut();
+        let HttpStream { socket, session } = self.get_mut();
         match session {
             Some(session) => Poll::Ready(session.write(pieces)),
             None => Pin::new(socket).poll_write_vectored(context, pieces),
@@ -108,7 +108,7 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Stream { socket, session } = self.get_mut();
+        let HttpStream { socket, session } = self.get_mut();
         let Some(session) = session else { return Poll::Ready(Ok(())) };
         as_poll(session.send(&mut Polled { socket, context }))
     }

@@ -19,7 +19,7 @@ use hutong_core::shard::report::numbers::{
 
 /// One value of a metric.
 #[derive(Clone, Debug)]
-pub struct Sample {
+pub struct MetricSample {
     pub family: &'static Family,
     /// The label values, in the order of the family's labels.
     pub labels: Vec<String>,
@@ -83,7 +83,7 @@ impl std::fmt::Display for Number {
 /// All samples of one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Page {
-    samples: Vec<Sample>,
+    samples: Vec<MetricSample>,
 }
 
 impl Page {
@@ -110,11 +110,11 @@ impl Page {
     fn add<const N: usize>(&mut self, family: &'static Family, labels: [&str; N], value: Value) {
         assert_eq!(family.labels.len(), N, "{} has other labels", family.name);
         let labels = labels.map(str::to_string).to_vec();
-        self.samples.push(Sample { family, labels, value });
+        self.samples.push(MetricSample { family, labels, value });
     }
 
     /// The samples of a family, in the order in which they were added.
-    pub fn of(&self, family: &'static Family) -> impl Iterator<Item = &Sample> {
+    pub fn of(&self, family: &'static Family) -> impl Iterator<Item = &MetricSample> {
         self.samples.iter().filter(move |sample| sample.family.name == family.name)
     }
 }

@@ -6,7 +6,7 @@
 
 /// How the value of a metric changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MetricKind {
     /// A value that only grows until the process ends.
     Counter,
     /// A value that goes up and down.
@@ -17,13 +17,13 @@ pub enum Kind {
     Sizes,
 }
 
-impl Kind {
+impl MetricKind {
     /// The name of the kind in Prometheus.
     pub fn name(self) -> &'static str {
         match self {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-            Kind::Durations | Kind::Sizes => "histogram",
+            MetricKind::Counter => "counter",
+            MetricKind::Gauge => "gauge",
+            MetricKind::Durations | MetricKind::Sizes => "histogram",
         }
     }
 }
@@ -32,7 +32,7 @@ impl Kind {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Family {
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: MetricKind,
     pub labels: &'static [&'static str],
     pub help: &'static str,
 }
@@ -43,7 +43,7 @@ macro_rules! families {
             #[doc = $help]
             pub const $constant: &Family = &Family {
                 name: $name,
-                kind: Kind::$kind,
+                kind: MetricKind::$kind,
                 labels: &[$($label),*],
                 help: $help,
             };
@@ -422,10 +422,10 @@ mod tests {
             assert!(names.insert(name), "{name} is there twice");
             assert!(name.starts_with("hutong_") || name.starts_with("process_"), "{name}");
             assert!(name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_'), "{name}");
-            assert_eq!(name.ends_with("_total"), family.kind == Kind::Counter, "{name}");
+            assert_eq!(name.ends_with("_total"), family.kind == MetricKind::Counter, "{name}");
             assert_eq!(
                 name.ends_with("_seconds"),
-                name.ends_with("_time_seconds") || family.kind == Kind::Durations,
+                name.ends_with("_time_seconds") || family.kind == MetricKind::Durations,
                 "{name}"
             );
             assert!(family.help.ends_with('.'), "{name}: {}", family.help);

@@ -14,19 +14,19 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::{Deserializer, Serializer, V2Serializer};
 use serde::Serialize;
 
-use super::collect::{Number, Page, Sample, Value};
+use super::collect::{MetricSample, Number, Page, Value};
 use super::families::FAMILIES;
 
 /// A metric as it is written. A tree of JSON values would copy each label several times.
 #[derive(Serialize)]
 struct Metric<'a> {
-    samples: Vec<Written<'a>>,
+    samples: Vec<JsonMetric<'a>>,
     r#type: &'static str,
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Written<'a> {
+enum JsonMetric<'a> {
     Number { labels: BTreeMap<&'a str, &'a str>, value: Number },
     Histogram { hdr: String, labels: BTreeMap<&'a str, &'a str> },
 }
@@ -41,12 +41,12 @@ pub fn render(page: &Page) -> String {
     serde_json::to_string(&all).expect("all keys are strings")
 }
 
-fn written(sample: &Sample) -> Written<'_> {
+fn written(sample: &MetricSample) -> JsonMetric<'_> {
     let names = sample.family.labels.iter().copied();
     let labels = names.zip(sample.labels.iter().map(String::as_str)).collect();
     match &sample.value {
-        Value::Number(number) => Written::Number { labels, value: *number },
-        Value::Histogram(histogram) => Written::Histogram { hdr: encode(histogram), labels },
+        Value::Number(number) => JsonMetric::Number { labels, value: *number },
+        Value::Histogram(histogram) => JsonMetric::Histogram { hdr: encode(histogram), labels },
     }
 }
 

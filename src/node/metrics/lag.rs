@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Error, Result};
 
 use super::ask;
-use crate::mail::{Mailbox, Question};
+use crate::mail::{Mailbox, ShardQuestion};
 use crate::net::node_connection::NodeConnection;
 use hutong_core::shard::boundary::ends::{EndsPart, PartitionEnds};
 use hutong_core::shard::peers::wire::admin_call::AdminCall;
@@ -61,10 +61,10 @@ pub struct PartitionLag {
 }
 
 /// The mailbox of a shard, if the shard answers.
-pub(super) type Shard<'a> = Option<&'a Mailbox>;
+pub(super) type AnsweringShard<'a> = Option<&'a Mailbox>;
 
 /// The beginnings and ends of partitions, as far as they are known.
-type Ends = HashMap<PartitionKey, PartitionEnds>;
+type LagEnds = HashMap<PartitionKey, PartitionEnds>;
 
 /// The last result for all consumer groups, and when it was made.
 #[derive(Debug, Default)]
@@ -82,7 +82,7 @@ impl LastSeen {
     }
 
     /// The state of the consumer groups now, or a moment ago.
-    pub fn now(&mut self, shards: &[Shard<'_>]) -> &ConsumerGroups {
+    pub fn now(&mut self, shards: &[AnsweringShard<'_>]) -> &ConsumerGroups {
         if self.at.is_none_or(|at| at.elapsed() >= PERIOD) {
             let by = Instant::now() + TIMEOUT;
             let committed = committed(shards, by);
@@ -94,12 +94,12 @@ impl LastSeen {
     }
 }
 
-fn committed(shards: &[Shard<'_>], by: Instant) -> Vec<OffsetsPart> {
+fn committed(shards: &[AnsweringShard<'_>], by: Instant) -> Vec<OffsetsPart> {
     let mut parts = Vec::new();
     for shard in shards.iter().flatten() {
         let mut from = Some(OffsetsFrom::START);
         while let Some(place) = from.take() {
-            let question = |reply| Question::Offsets(place, reply);
+            let question = |reply| ShardQuestion::Offsets(place, reply);
             let Some(part) = ask(shard, question).and_then(|answer| answer.recv_deadline(by).ok())
             else {
                 break;
@@ -112,18 +112,23 @@ fn committed(shards: &[Shard<'_>], by: Instant) -> Vec<OffsetsPart> {
 }
 
 /// Asks for the ends of all partitions in groups that have committed partitions.
-fn ends(dialer: &Dialer, shards: &[Shard<'_>], committed: &[OffsetsPart], by: Instant) -> Ends {
+fn ends(
+    dialer: &Dialer,
+    shards: &[AnsweringShard<'_>],
+    committed: &[OffsetsPart],
+    by: Instant,
+) -> LagEnds {
     let consumer_groups = committed.iter().flat_map(|part| &part.consumer_groups);
     let offsets = consumer_groups.flat_map(|group| &group.offsets);
     let groups: BTreeSet<RaftGroupId> = offsets.map(|offset| offset.group).collect();
-    let mut ends = Ends::new();
+    let mut ends = LagEnds::new();
     let mut elsewhere: BTreeMap<(String, u16), Vec<RaftGroupId>> = BTreeMap::new();
     for group in groups {
         let shard = shards[usize::from(shard_of_group(group, shards.len() as u16).0)];
         let Some(shard) = shard else { continue };
         let mut from = Some(0);
         while let Some(slot) = from.take() {
-            let question = |reply| Question::Ends(group, slot, reply);
+            let question = |reply| ShardQuestion::Ends(group, slot, reply);
             let answer = ask(shard, question).and_then(|answer| answer.recv_deadline(by).ok());
             match answer {
                 Some(Ok(part)) => {
@@ -183,7 +188,7 @@ fn ask_node(
 }
 
 impl ConsumerGroups {
-    fn of(committed: &[OffsetsPart], ends: &Ends) -> ConsumerGroups {
+    fn of(committed: &[OffsetsPart], ends: &LagEnds) -> ConsumerGroups {
         let mut groups: BTreeMap<&str, ConsumerGroupLag> = BTreeMap::new();
         let mut unknown = 0;
         let parts = || {
@@ -271,7 +276,7 @@ mod tests {
     #[test]
     fn a_wide_group_hides_neither_itself_nor_others() {
         let most = METRICS_OFFSETS_MAX as u32;
-        let ends: Ends = (0..=most).map(|key| (PartitionKey(key), ends(0, 10))).collect();
+        let ends: LagEnds = (0..=most).map(|key| (PartitionKey(key), ends(0, 10))).collect();
         let narrow = |id| reader(id, 0..2);
         let committed = [
             part(vec![narrow("a"), reader("wide", 0..5)]),
@@ -295,7 +300,7 @@ mod tests {
 
     #[test]
     fn a_partition_without_an_end_is_counted_and_in_no_sum() {
-        let ends = Ends::from([(PartitionKey(0), ends(0, 10)), (PartitionKey(2), ends(0, 3))]);
+        let ends = LagEnds::from([(PartitionKey(0), ends(0, 10)), (PartitionKey(2), ends(0, 3))]);
         let told = ConsumerGroups::of(&[part(vec![reader("g", 0..3)])], &ends);
         let group = &told.groups[0];
         assert_eq!((told.unknown, group.partitions, group.lag), (1, 3, 3));
@@ -314,7 +319,7 @@ mod tests {
         // Of the unread records, some are left in the first partition, all in the second, and none
         // in the third.
         let ends = [(0, ends(9, 10)), (1, ends(5, 10)), (2, ends(10, 10))];
-        let ends: Ends = ends.map(|(key, ends)| (PartitionKey(key), ends)).into();
+        let ends: LagEnds = ends.map(|(key, ends)| (PartitionKey(key), ends)).into();
         let told = ConsumerGroups::of(&[part(vec![reader("g", 0..3)])], &ends);
         let each: Vec<u64> = told.groups[0].each.iter().map(|partition| partition.lag).collect();
         assert_eq!((each, told.groups[0].lag), (vec![1, 3, 0], 4));

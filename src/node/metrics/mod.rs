@@ -19,14 +19,14 @@ use crate::access::NodeSecurity;
 use crate::bucket::link::NodeBucket;
 use crate::disk::budget::DiskBudget;
 use crate::http::{Call, Jobs, Priority, Request, Response, Server, Site};
-use crate::mail::{Mailbox, Question, ShardMail};
+use crate::mail::{Mailbox, ShardMail, ShardQuestion};
 use crate::net::wildcard;
 use crate::schemas::Schemas;
 use collect::Page;
 use hutong_protocol::limits::HTTP_JOBS_MAX;
 use lag::LastSeen;
 use queues::Queues;
-use topics::Topics;
+use topics::TopicSizes;
 
 pub mod collect;
 pub mod families;
@@ -84,10 +84,10 @@ pub fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
 /// # Errors
 /// If the system refuses a thread.
 pub fn start(listener: TcpListener, facts: NodeFacts) -> Result<()> {
-    serve(listener, Arc::new(Asked::new(facts)))
+    serve(listener, Arc::new(MetricsSource::new(facts)))
 }
 
-fn serve(listener: TcpListener, asked: Arc<Asked>) -> Result<()> {
+fn serve(listener: TcpListener, asked: Arc<MetricsSource>) -> Result<()> {
     let scrapes = Jobs::new(HTTP_JOBS_MAX, Priority::Low);
     let port = Port { asked, scrapes, probes: Jobs::new(HTTP_JOBS_MAX, Priority::Usual) };
     Server::new("metrics", listener, || port).start().context("can't start the metrics thread")
@@ -95,14 +95,14 @@ fn serve(listener: TcpListener, asked: Arc<Asked>) -> Result<()> {
 
 /// The site at the address of `--metrics`.
 struct Port {
-    asked: Arc<Asked>,
+    asked: Arc<MetricsSource>,
     scrapes: Jobs,
     probes: Jobs,
 }
 
 /// The source of a node's metrics. It asks the shards, and keeps costly results for the next
 /// scrape.
-pub struct Asked {
+pub struct MetricsSource {
     facts: NodeFacts,
     at: Mutex<Option<Instant>>,
     scraped: Mutex<Scraped>,
@@ -111,16 +111,17 @@ pub struct Asked {
 /// The results that one scrape keeps for the next.
 struct Scraped {
     consumers: LastSeen,
-    topics: Topics,
+    topics: TopicSizes,
     queues: Queues,
 }
 
-impl Asked {
+impl MetricsSource {
     /// Makes the source of a node's metrics, without any results so far.
-    pub fn new(facts: NodeFacts) -> Asked {
+    pub fn new(facts: NodeFacts) -> MetricsSource {
         let consumers = LastSeen::new(facts.security.tls.dialer());
-        let scraped = Scraped { consumers, topics: Topics::default(), queues: Queues::default() };
-        Asked { facts, at: Mutex::default(), scraped: Mutex::new(scraped) }
+        let scraped =
+            Scraped { consumers, topics: TopicSizes::default(), queues: Queues::default() };
+        MetricsSource { facts, at: Mutex::default(), scraped: Mutex::new(scraped) }
     }
 
     /// All metrics as `hutong top` reads them.
@@ -129,7 +130,7 @@ impl Asked {
     }
 
     /// Asks all shards at the same time, and waits no longer than one shard may take.
-    fn ask_shards<T>(&self, question: fn(flume::Sender<T>) -> Question) -> Vec<Option<T>> {
+    fn ask_shards<T>(&self, question: fn(flume::Sender<T>) -> ShardQuestion) -> Vec<Option<T>> {
         let mut at = self.at.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(left) = at.map(|at| COLLECT_PAUSE.saturating_sub(at.elapsed())) {
             std::thread::sleep(left);
@@ -143,7 +144,7 @@ impl Asked {
 
     fn page(&self) -> Page {
         let mut scraped = self.scraped.lock().unwrap_or_else(PoisonError::into_inner);
-        let reports = self.ask_shards(Question::Report);
+        let reports = self.ask_shards(ShardQuestion::Report);
         // Stuck shards aren't asked, since they would use up the time of the others.
         let shards = self.facts.shards.iter().zip(&reports);
         let shards: Vec<_> = shards.map(|(shard, report)| report.as_ref().map(|_| shard)).collect();
@@ -172,7 +173,7 @@ impl Site for Port {
             }
             "/snapshot.json" => self.scrapes.answer(&call, move || asked.snapshot()).await,
             "/ready" => {
-                let probe = move || ready::answer(&asked.ask_shards(Question::Readiness));
+                let probe = move || ready::answer(&asked.ask_shards(ShardQuestion::Readiness));
                 self.probes.answer(&call, probe).await
             }
             "/healthz" => Response::ok("text/plain", "ok\n".to_string()),
@@ -185,7 +186,7 @@ impl Site for Port {
 /// Asks a shard, unless it is stuck.
 fn ask<T>(
     shard: &Mailbox,
-    question: impl FnOnce(flume::Sender<T>) -> Question,
+    question: impl FnOnce(flume::Sender<T>) -> ShardQuestion,
 ) -> Option<flume::Receiver<T>> {
     if shard.len() >= SHARD_MAIL_MAX {
         return None;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result};
 
 use super::{NodeFacts, ask};
-use crate::mail::Question;
+use crate::mail::ShardQuestion;
 use crate::net::node_connection::NodeConnection;
 use crate::os::program;
 use hutong_core::shard::NodeAddress;
@@ -57,7 +57,7 @@ impl NodeFacts {
     /// # Errors
     /// If it knows nothing yet, or doesn't answer.
     pub fn surroundings(&self) -> Result<Surroundings> {
-        ask(&self.shards[0], Question::Surroundings)
+        ask(&self.shards[0], ShardQuestion::Surroundings)
             .and_then(|answer| answer.recv_timeout(TIMEOUT).ok()?)
             .context("this node is starting, or reaches no majority of its cluster")
     }
@@ -107,12 +107,12 @@ impl StatsCollector {
 
 fn of_this_node(facts: &NodeFacts) -> Result<NodeStats> {
     let (at, mut stats) = (Instant::now(), ShardStats::ZERO);
-    let asked: Vec<_> = facts.shards.iter().map(|shard| ask(shard, Question::Stats)).collect();
+    let asked: Vec<_> = facts.shards.iter().map(|shard| ask(shard, ShardQuestion::Stats)).collect();
     for (shard, answer) in asked.into_iter().enumerate() {
         let answer = answer.and_then(|receiver| receiver.recv_deadline(at + TIMEOUT).ok());
         stats.add(answer.with_context(|| format!("its shard {shard} doesn't answer"))?);
     }
-    let asked = Vec::from_iter(facts.shards.iter().map(|shard| ask(shard, Question::Report)));
+    let asked = Vec::from_iter(facts.shards.iter().map(|shard| ask(shard, ShardQuestion::Report)));
     let reports = asked.into_iter().map(|answer| answer?.recv_deadline(at + TIMEOUT).ok());
     let caches: Option<Vec<_>> = reports.map(|report| Some(report?.core.cache)).collect();
     let caches = caches.context("one of its shards doesn't answer")?;

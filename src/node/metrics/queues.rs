@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::{Instant, SystemTime};
 
 use super::collect::Page;
-use super::lag::{PERIOD, Shard, TIMEOUT};
+use super::lag::{AnsweringShard, PERIOD, TIMEOUT};
 use super::{ask, families};
-use crate::mail::Question;
+use crate::mail::ShardQuestion;
 use hutong_core::shard::report::queues::{QueueSum, QueuesFrom};
 use hutong_protocol::limits::METRICS_TOPICS_MAX;
 use hutong_protocol::model::time::Wallclock;
@@ -24,7 +24,7 @@ pub(super) struct Queues {
 
 impl Queues {
     /// Asks the shards again, unless they were asked a moment ago.
-    pub(super) fn refresh(&mut self, shards: &[Shard<'_>]) {
+    pub(super) fn refresh(&mut self, shards: &[AnsweringShard<'_>]) {
         if self.at.is_none_or(|at| at.elapsed() >= PERIOD) {
             // If one shard doesn't answer, no queue is reported, since the queues would seem
             // shorter than they are.
@@ -57,14 +57,14 @@ impl Queues {
 }
 
 /// Adds up the queues of all shards by share group and topic. `None` if a shard doesn't answer.
-fn sums(shards: &[Shard<'_>]) -> Option<BTreeMap<(String, String), QueueSum>> {
+fn sums(shards: &[AnsweringShard<'_>]) -> Option<BTreeMap<(String, String), QueueSum>> {
     let by = Instant::now() + TIMEOUT;
     let wallclock = Wallclock(SystemTime::UNIX_EPOCH.elapsed().ok()?.as_millis() as i64);
     let mut all = BTreeMap::<_, QueueSum>::new();
     for &shard in shards {
         let mut from = Some(QueuesFrom::START);
         while let Some(place) = from {
-            let answer = ask(shard?, |reply| Question::Queues(place, wallclock, reply))?;
+            let answer = ask(shard?, |reply| ShardQuestion::Queues(place, wallclock, reply))?;
             let part = answer.recv_deadline(by).ok()?;
             for (names, sum) in part.sums {
                 all.entry(names).or_default().add(&sum.state, sum.fates);

@@ -8,16 +8,16 @@ use crate::os::channel;
 use hutong_core::shard::report::readiness::{Readiness, Uncounted};
 use hutong_protocol::model::ids::RaftGroupId;
 
-fn asked(shards: Vec<Mailbox>) -> Arc<Asked> {
+fn asked(shards: Vec<Mailbox>) -> Arc<MetricsSource> {
     let (data_dir, security) = (std::env::temp_dir(), NodeSecurity::default());
     let (disk, schemas) = (Arc::default(), Schemas::new(shards.clone()));
     let facts = NodeFacts { node: 7, data_dir, shards, security, disk, bucket: None, schemas };
     let scraped = Scraped {
         consumers: LastSeen::default(),
-        topics: Topics::default(),
+        topics: TopicSizes::default(),
         queues: Queues::default(),
     };
-    Arc::new(Asked { facts, at: Mutex::default(), scraped: Mutex::new(scraped) })
+    Arc::new(MetricsSource { facts, at: Mutex::default(), scraped: Mutex::new(scraped) })
 }
 
 fn send(address: SocketAddr, path: &str) -> TcpStream {
@@ -43,7 +43,7 @@ fn a_shard_that_does_not_answer_is_told_of_and_not_buried() {
     for _ in asked.facts.shards[0].len()..SHARD_MAIL_MAX {
         asked.facts.shards[0].unbounded_send(ShardMail::Shutdown).unwrap();
     }
-    let told = asked.ask_shards(Question::Readiness);
+    let told = asked.ask_shards(ShardQuestion::Readiness);
     assert_eq!(
         asked.facts.shards[0].len(),
         SHARD_MAIL_MAX,
@@ -63,7 +63,7 @@ fn probes_are_answered_while_scrapes_wait() {
     assert!(response(send(address, "/healthz")).ends_with("\r\n\r\nok\n"));
     let probe = send(address, "/ready");
     let question = mail.wait(Some(Instant::now() + Duration::from_secs(60)));
-    assert!(matches!(question, Ok(ShardMail::Ask(Question::Readiness(_)))), "{question:?}");
+    assert!(matches!(question, Ok(ShardMail::Ask(ShardQuestion::Readiness(_)))), "{question:?}");
     assert!(response(probe).ends_with("0 of 1 shards serve\n"));
     drop(held);
 }

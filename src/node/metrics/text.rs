@@ -7,8 +7,8 @@ use std::fmt::Write;
 
 use hdrhistogram::Histogram;
 
-use super::collect::{Page, Sample, Value};
-use super::families::{FAMILIES, Kind};
+use super::collect::{MetricSample, Page, Value};
+use super::families::{FAMILIES, MetricKind};
 
 /// The content type in the HTTP header.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -70,7 +70,7 @@ pub fn render(page: &Page) -> String {
             match &sample.value {
                 Value::Number(number) => line(&mut text, sample, "", None, &number.to_string()),
                 Value::Histogram(values) => match family.kind {
-                    Kind::Sizes => histogram(&mut text, sample, values, &SIZE_BOUNDS, 1.0),
+                    MetricKind::Sizes => histogram(&mut text, sample, values, &SIZE_BOUNDS, 1.0),
                     _ => histogram(&mut text, sample, values, &DURATION_BOUNDS, 1e-9),
                 },
             }
@@ -83,7 +83,7 @@ pub fn render(page: &Page) -> String {
 /// that are slightly above its limit.
 fn histogram(
     text: &mut String,
-    sample: &Sample,
+    sample: &MetricSample,
     values: &Histogram<u64>,
     bounds: &[(u64, &str)],
     unit: f64,
@@ -110,7 +110,7 @@ fn histogram(
     line(text, sample, "_count", None, &total.to_string());
 }
 
-fn line(text: &mut String, sample: &Sample, suffix: &str, le: Option<&str>, value: &str) {
+fn line(text: &mut String, sample: &MetricSample, suffix: &str, le: Option<&str>, value: &str) {
     text.push_str(sample.family.name);
     text.push_str(suffix);
     let names = sample.family.labels.iter().copied();

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use super::collect::Page;
-use super::lag::{PERIOD, Shard, TIMEOUT};
+use super::lag::{AnsweringShard, PERIOD, TIMEOUT};
 use super::{ask, families};
-use crate::mail::Question;
+use crate::mail::ShardQuestion;
 use hutong_core::shard::report::topics::{TopicSize, TopicsFrom};
 use hutong_protocol::limits::METRICS_TOPICS_MAX;
 
 /// The sizes of the topics as the shards last reported them, and when that was.
 #[derive(Debug, Default)]
-pub(super) struct Topics {
+pub(super) struct TopicSizes {
     largest: Vec<(String, TopicSize)>,
     omitted: usize,
     /// The number of topics in the trash, and their bytes on this node.
@@ -21,22 +21,22 @@ pub(super) struct Topics {
     at: Option<Instant>,
 }
 
-impl Topics {
+impl TopicSizes {
     /// Asks the shards again, unless they were asked a moment ago.
-    pub(super) fn refresh(&mut self, shards: &[Shard<'_>]) {
+    pub(super) fn refresh(&mut self, shards: &[AnsweringShard<'_>]) {
         if self.at.is_none_or(|at| at.elapsed() >= PERIOD) {
             // If one shard doesn't answer, no topic is reported, since the topics would seem to
             // have lost records.
-            *self = sizes(shards).unwrap_or_else(|| Topics::of(BTreeMap::new()));
+            *self = sizes(shards).unwrap_or_else(|| TopicSizes::of(BTreeMap::new()));
         }
     }
 
-    fn of(all: BTreeMap<String, TopicSize>) -> Topics {
+    fn of(all: BTreeMap<String, TopicSize>) -> TopicSizes {
         let omitted = all.len().saturating_sub(METRICS_TOPICS_MAX);
         let mut largest: Vec<_> = all.into_iter().collect();
         largest.sort_by_key(|(_, size)| Reverse(size.bytes));
         largest.truncate(METRICS_TOPICS_MAX);
-        Topics { largest, omitted, trash: None, at: Some(Instant::now()) }
+        TopicSizes { largest, omitted, trash: None, at: Some(Instant::now()) }
     }
 
     /// Adds the samples to a page.
@@ -64,14 +64,14 @@ impl Topics {
 }
 
 /// The sizes of all topics. `None` if a shard doesn't answer.
-fn sizes(shards: &[Shard<'_>]) -> Option<Topics> {
+fn sizes(shards: &[AnsweringShard<'_>]) -> Option<TopicSizes> {
     let by = Instant::now() + TIMEOUT;
     let mut all: BTreeMap<String, TopicSize> = BTreeMap::new();
     let (mut trash_topics, mut trash_bytes) = (0, 0);
     for &shard in shards {
         let mut from = Some(TopicsFrom::START);
         while let Some(place) = from {
-            let answer = ask(shard?, |reply| Question::Topics(place, reply))?;
+            let answer = ask(shard?, |reply| ShardQuestion::Topics(place, reply))?;
             let part = answer.recv_deadline(by).ok()?;
             for (topic, size) in part.topics {
                 all.entry(topic).or_default().add(&size);
@@ -81,7 +81,7 @@ fn sizes(shards: &[Shard<'_>]) -> Option<Topics> {
             from = part.next;
         }
     }
-    Some(Topics { trash: Some((trash_topics, trash_bytes)), ..Topics::of(all) })
+    Some(TopicSizes { trash: Some((trash_topics, trash_bytes)), ..TopicSizes::of(all) })
 }
 
 #[cfg(test)]
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn the_smallest_topics_are_only_counted() {
         let topic = |bytes: u64| (bytes.to_string(), TopicSize { bytes, ..TopicSize::default() });
-        let topics = Topics::of((0..METRICS_TOPICS_MAX as u64 + 3).map(topic).collect());
+        let topics = TopicSizes::of((0..METRICS_TOPICS_MAX as u64 + 3).map(topic).collect());
         assert_eq!((topics.largest.len(), topics.omitted), (METRICS_TOPICS_MAX, 3));
         assert!(topics.largest.iter().all(|(_, size)| size.bytes >= 3));
     }

@@ -18,13 +18,13 @@ const CLASS_BYTES_MIN: usize = 64 << 10;
 const CLASSES: usize = 7;
 
 #[derive(Default)]
-struct Pool {
+struct BufferPool {
     kept: [Vec<Box<[u8]>>; CLASSES],
     kept_bytes: usize,
 }
 
 thread_local! {
-    static POOL: RefCell<Pool> = RefCell::default();
+    static POOL: RefCell<BufferPool> = RefCell::default();
     static KEPT_BYTES_MAX: Cell<usize> = const { Cell::new(SPARE_BUFFERS_BYTES_MAX) };
 }
 

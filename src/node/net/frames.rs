@@ -46,14 +46,14 @@ const LARGE_FRAME_BEGUN_BYTES: usize = CARRIED_FRAME_BYTES_MAX / 2;
 /// Memory for incomplete frames, shared by the connections of a shard. Requests are served in
 /// order.
 #[derive(Debug)]
-pub struct Budget {
+pub struct FrameBudget {
     all: usize,
     left: Cell<usize>,
     waiting: RefCell<VecDeque<Waiter>>,
     request_ids: Cell<u64>,
 }
 
-/// A task that waits for a part of a [`Budget`].
+/// A task that waits for a part of a [`FrameBudget`].
 #[derive(Debug)]
 struct Waiter {
     request_id: u64,
@@ -64,18 +64,18 @@ struct Waiter {
 /// nodes.
 #[derive(Debug)]
 pub struct Budgets {
-    carried: Rc<Budget>,
-    large: Rc<Budget>,
-    large_of_nodes: Rc<Budget>,
+    carried: Rc<FrameBudget>,
+    large: Rc<FrameBudget>,
+    large_of_nodes: Rc<FrameBudget>,
 }
 
 impl Budgets {
     /// Makes a shard's memory budgets for frames, with nothing reserved yet.
     pub fn new(memory: &MemorySizes) -> Budgets {
         Budgets {
-            carried: Budget::new(memory.small_frames),
-            large: Budget::new(memory.large_frames),
-            large_of_nodes: Budget::new(memory.large_frames),
+            carried: FrameBudget::new(memory.small_frames),
+            large: FrameBudget::new(memory.large_frames),
+            large_of_nodes: FrameBudget::new(memory.large_frames),
         }
     }
 
@@ -86,7 +86,7 @@ impl Budgets {
             || self.large_of_nodes.is_contended()
     }
 
-    /// Waits for and takes the memory that [`Cut::reserve`] requests.
+    /// Waits for and takes the memory that [`CutFrames::reserve`] requests.
     pub async fn reserve(&self, bytes: usize, is_node: bool) -> Reservation {
         self.of(bytes, is_node).reserve(ReadBuffer::cost(bytes)).await
     }
@@ -96,7 +96,7 @@ impl Budgets {
         self.of(bytes, is_node).try_reserve(ReadBuffer::cost(bytes))
     }
 
-    fn of(&self, bytes: usize, is_node: bool) -> &Rc<Budget> {
+    fn of(&self, bytes: usize, is_node: bool) -> &Rc<FrameBudget> {
         let large = if is_node { &self.large_of_nodes } else { &self.large };
         if bytes > CARRIED_FRAME_BYTES_MAX { large } else { &self.carried }
     }
@@ -105,15 +105,15 @@ impl Budgets {
 /// A part of the budget, which is returned when this is dropped.
 #[derive(Debug)]
 pub struct Reservation {
-    budget: Rc<Budget>,
+    budget: Rc<FrameBudget>,
     bytes: usize,
 }
 
-impl Budget {
+impl FrameBudget {
     /// Makes a budget of `all` units. The units are bytes, or anything else for which connections
     /// queue.
-    pub fn new(all: usize) -> Rc<Budget> {
-        Rc::new(Budget {
+    pub fn new(all: usize) -> Rc<FrameBudget> {
+        Rc::new(FrameBudget {
             all,
             left: Cell::new(all),
             waiting: RefCell::default(),
@@ -170,7 +170,7 @@ impl Budget {
 /// A connection's entry in the queue for memory. It is removed when the wait ends, also if the wait
 /// is cancelled.
 struct QueueEntry<'a> {
-    budget: &'a Budget,
+    budget: &'a FrameBudget,
     request_id: u64,
     queued: bool,
 }
@@ -232,7 +232,7 @@ pub(crate) struct Partial {
 
 /// The result of a read.
 #[derive(Debug)]
-pub struct Cut {
+pub struct CutFrames {
     /// Complete frames, if there are any.
     pub frames: Option<Bytes>,
     /// The reserved memory of a large frame, to be kept until the core has handled the frame.
@@ -265,16 +265,16 @@ impl Partial {
         scratch: &mut ReadBuffer,
         read: usize,
         try_reserve: impl FnOnce(usize) -> Option<Reservation>,
-    ) -> Result<Cut, FrameError> {
+    ) -> Result<CutFrames, FrameError> {
         if let Some(LargeFrame { buffer, have, total }) = self.large.take() {
             let have = have + read;
             if have < total {
                 self.large = Some(LargeFrame { buffer, have, total });
-                return Ok(Cut { frames: None, paid: None, reserve: None });
+                return Ok(CutFrames { frames: None, paid: None, reserve: None });
             }
             let paid = self.reservation.take();
             self.reserved = 0;
-            return Ok(Cut { frames: Some(buffer.into_bytes(total)), paid, reserve: None });
+            return Ok(CutFrames { frames: Some(buffer.into_bytes(total)), paid, reserve: None });
         }
         let filled = self.carried.len() + read;
         scratch.memory()[..self.carried.len()].copy_from_slice(&self.carried);
@@ -300,7 +300,7 @@ impl Partial {
         };
         let paid = self.reserved.max(FREE_FRAME_BYTES_MAX);
         let wanted = next.map(|next| self.wanted(next)).filter(|wanted| *wanted > paid);
-        Ok(Cut { frames, paid: None, reserve: wanted })
+        Ok(CutFrames { frames, paid: None, reserve: wanted })
     }
 
     /// Like [`Partial::take`], for a client that hasn't logged in. Its frames are small, and a bare
@@ -310,7 +310,7 @@ impl Partial {
         &mut self,
         scratch: &ReadBuffer,
         read: usize,
-    ) -> Result<Cut, FrameError> {
+    ) -> Result<CutFrames, FrameError> {
         self.carried.extend_from_slice(&scratch.as_ref()[self.carried.len()..][..read]);
         let mut whole = 0;
         while let Some(length) = self.carried[whole..].first_chunk::<LENGTH_BYTES>() {
@@ -321,7 +321,7 @@ impl Partial {
             whole = body.end;
         }
         let frames = (whole > 0).then(|| self.carried.drain(..whole).collect());
-        Ok(Cut { frames, paid: None, reserve: None })
+        Ok(CutFrames { frames, paid: None, reserve: None })
     }
 
     /// How many bytes to reserve for a frame of `total` bytes, depending on how much has arrived.
@@ -337,7 +337,7 @@ impl Partial {
         self.reserved = 0;
     }
 
-    /// Accepts the memory that [`Cut::reserve`] has requested, for the whole frame or its
+    /// Accepts the memory that [`CutFrames::reserve`] has requested, for the whole frame or its
     /// beginning.
     pub fn grant(&mut self, total: usize, reservation: Reservation) {
         self.reservation = Some(reservation);
@@ -376,7 +376,7 @@ mod tests {
     /// Feeds `bytes` in reads of the given sizes, and returns the bytes of all frames. Unless
     /// memory `is_free`, each large frame has to wait for it.
     fn feed(bytes: &[u8], mut sizes: impl Iterator<Item = usize>, is_free: bool) -> Vec<u8> {
-        let budget = Budget::new(LARGE_FRAMES_BYTES_MAX);
+        let budget = FrameBudget::new(LARGE_FRAMES_BYTES_MAX);
         let mut scratch = ReadBuffer::take(READ_BYTES + CARRIED_FRAME_BYTES_MAX);
         let (mut partial, mut out, mut at) = (Partial::default(), Vec::new(), 0);
         while at < bytes.len() {
@@ -416,7 +416,7 @@ mod tests {
 
     #[test]
     fn a_large_frame_that_was_only_announced_is_paid_for_as_a_small_one() {
-        let budget = Budget::new(LARGE_FRAMES_BYTES_MAX);
+        let budget = FrameBudget::new(LARGE_FRAMES_BYTES_MAX);
         let mut scratch = ReadBuffer::take(READ_BYTES + CARRIED_FRAME_BYTES_MAX);
         let (mut partial, large) = (Partial::default(), frame(1 << 20, 1));
         let mut read = |partial: &mut Partial, from: usize, to: usize| {
@@ -433,7 +433,7 @@ mod tests {
 
     #[test]
     fn a_large_frame_stays_in_the_buffer_of_its_first_read_if_memory_is_free() {
-        let (budget, large) = (Budget::new(LARGE_FRAMES_BYTES_MAX), frame(200 << 10, 1));
+        let (budget, large) = (FrameBudget::new(LARGE_FRAMES_BYTES_MAX), frame(200 << 10, 1));
         let (mut partial, mut scratch) = (Partial::default(), ReadBuffer::take(READ_BYTES));
         let first_buffer = scratch.as_ref().as_ptr();
         let mut read = |bytes: &[u8]| {
@@ -477,7 +477,7 @@ mod tests {
 
     #[test]
     fn the_budget_serves_in_order_and_survives_who_gives_up() {
-        let budget = Budget::new(FRAME_BYTES_MAX + 4);
+        let budget = FrameBudget::new(FRAME_BYTES_MAX + 4);
         let all = futures_lite::future::block_on(budget.reserve(FRAME_BYTES_MAX + 4));
         let waker = std::task::Waker::noop();
         let mut context = std::task::Context::from_waker(waker);

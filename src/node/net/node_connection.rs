@@ -14,7 +14,7 @@ use hutong_core::shard::peers::hello::{ADMIN_CLIENT, Hello, hello_answer};
 use hutong_core::shard::peers::refusal::Refusal;
 use hutong_core::shard::peers::wire::Request;
 use hutong_core::shard::peers::wire::admin_call::{self, AdminCall};
-use hutong_protocol::duplex::{self, Frames, Kind, Outstanding};
+use hutong_protocol::duplex::{self, FrameKind, Frames, Outstanding};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 use hutong_tls::client::{ClientStream, is_tls_record};
 pub use hutong_tls::dialer::Dialer;
@@ -120,7 +120,7 @@ impl NodeConnection {
         let serial = self.outstanding.ask(()).context("one question at a time")?;
         let (mut payload, mut frame) = (Vec::new(), Vec::new());
         request.encode(&mut payload);
-        duplex::put(&mut frame, Kind::Request, serial, &payload);
+        duplex::put(&mut frame, FrameKind::Request, serial, &payload);
         let lost = || format!("lost the connection to {address}");
         self.stream.send(&frame).with_context(lost)?;
         let mut length = [0; 4];
@@ -140,7 +140,8 @@ impl NodeConnection {
         }
         let nonsense = || format!("{address} says nonsense");
         let answer = Frames::new(&received, FRAME_BYTES_MAX).cut().with_context(nonsense)?;
-        let answer = answer.filter(|frame| frame.kind == Kind::Answer).with_context(nonsense)?;
+        let answer =
+            answer.filter(|frame| frame.kind == FrameKind::Answer).with_context(nonsense)?;
         self.outstanding.answered(answer.serial).with_context(nonsense)?;
         Ok(answer.payload.to_vec())
     }

@@ -23,7 +23,7 @@ use crate::os::executor::{sleep, spawn_local};
 use crate::os::socket::Stream;
 use hutong_core::shard::boundary::endpoints::SHARD_IN_HOST;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
-use hutong_tls::server::{Asked, NameReader};
+use hutong_tls::server::{HelloKind, NameReader};
 
 /// How many sockets may wait to be taken by the shard that their clients name. Further ones count
 /// as unauthenticated connections of the shard that has accepted them, so a shard that hangs can't
@@ -163,15 +163,15 @@ impl Names {
         });
         match asked.await {
             None => return,
-            Some(Asked::Name(name)) => {
+            Some(HelloKind::Name(name)) => {
                 if let Some(shard) = self.shards.get(name.trim_end_matches('.')) {
                     let arrival = Arrival { socket: client.into_socket(), first: reader.bytes };
                     let _ = shard.send_async(arrival).await;
                     return;
                 }
             }
-            Some(Asked::Nothing) => self.tell_of_nameless(address),
-            Some(Asked::Nonsense) => {}
+            Some(HelloKind::Nothing) => self.tell_of_nameless(address),
+            Some(HelloKind::Nonsense) => {}
         }
         // Any shard will do for a client's first connection.
         take_client(io, listener, client, reader.bytes);

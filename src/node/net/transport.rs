@@ -60,7 +60,9 @@ impl Transport {
     ) -> Poll<io::Result<usize>> {
         match &mut self.tls {
             None => self.stream.poll_write(context, pieces),
-            Some(tls) => polled(tls.write(Waiting { stream: &mut self.stream, context }, pieces)),
+            Some(tls) => {
+                polled(tls.write(SocketWriter { stream: &mut self.stream, context }, pieces))
+            }
         }
     }
 
@@ -94,7 +96,7 @@ impl Tls {
         read
     }
 
-    fn write(&mut self, mut to: Waiting<'_, '_>, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+    fn write(&mut self, mut to: SocketWriter<'_, '_>, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
         if self.sealed == 0 {
             self.sealed = self.session.write(pieces)?;
         }
@@ -105,12 +107,12 @@ impl Tls {
 
 /// The adapter through which a TLS session writes to a socket. After `WouldBlock`, the task is
 /// woken when the socket has room.
-struct Waiting<'a, 'b> {
+struct SocketWriter<'a, 'b> {
     stream: &'a mut Stream,
     context: &'a mut Context<'b>,
 }
 
-impl Write for Waiting<'_, '_> {
+impl Write for SocketWriter<'_, '_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.write_vectored(&[IoSlice::new(bytes)])
     }

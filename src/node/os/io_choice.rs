@@ -38,7 +38,7 @@ pub fn chosen_io() -> Result<Io> {
 
 /// The reason for which this process can't use io_uring.
 #[derive(Debug)]
-pub struct Refusal {
+pub struct UringRefusal {
     /// The system's error number, if it gave one.
     pub errno: Option<i32>,
     /// The setting or limit that forbids io_uring.
@@ -47,15 +47,15 @@ pub struct Refusal {
     pub cure: &'static str,
 }
 
-impl Refusal {
+impl UringRefusal {
     /// Finds the cause of the error that setting up a ring has returned.
-    pub(super) fn explain(error: &io::Error) -> Refusal {
+    pub(super) fn explain(error: &io::Error) -> UringRefusal {
         let sysctl = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default();
         let is_filtered = status_field("Seccomp").is_some_and(|mode| mode == "2");
-        Refusal::judge(error, sysctl.trim(), is_filtered)
+        UringRefusal::judge(error, sysctl.trim(), is_filtered)
     }
 
-    fn judge(error: &io::Error, sysctl: &str, is_filtered: bool) -> Refusal {
+    fn judge(error: &io::Error, sysctl: &str, is_filtered: bool) -> UringRefusal {
         let errno = error.raw_os_error();
         let other = format!("io_uring can't be set up: {error}");
         let (cause, cure) = match errno {
@@ -86,7 +86,7 @@ impl Refusal {
             }
             Some(_) => (other.as_str(), "allow it in this host's security policy"),
         };
-        Refusal { errno, cause: cause.to_owned(), cure }
+        UringRefusal { errno, cause: cause.to_owned(), cure }
     }
 }
 
@@ -106,7 +106,8 @@ mod tests {
             (libc::ENOMEM, "0", true, "ulimit -l"),
             (libc::EACCES, "0", false, "policy"),
         ] {
-            let refusal = Refusal::judge(&io::Error::from_raw_os_error(errno), sysctl, is_filtered);
+            let refusal =
+                UringRefusal::judge(&io::Error::from_raw_os_error(errno), sysctl, is_filtered);
             assert!(refusal.cure.contains(part), "{refusal:?}");
         }
     }

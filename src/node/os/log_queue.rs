@@ -22,14 +22,14 @@ const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(2);
 /// The queue of log lines between the threads that log and the thread that writes standard error.
 #[derive(Default)]
 pub(super) struct LogQueue {
-    state: Mutex<State>,
+    state: Mutex<LogQueueState>,
     has_lines: Condvar,
     is_written: Condvar,
 }
 
 #[derive(Default)]
-struct State {
-    lines: VecDeque<Line>,
+struct LogQueueState {
+    lines: VecDeque<LogLine>,
     /// The total bytes of the queued lines that may be dropped.
     bytes: usize,
     /// How many lines were dropped, or couldn't be written.
@@ -38,12 +38,12 @@ struct State {
     is_closed: bool,
 }
 
-struct Line {
+struct LogLine {
     text: Vec<u8>,
     may_drop: bool,
 }
 
-impl State {
+impl LogQueueState {
     fn remove(&mut self, at: usize) -> Option<Vec<u8>> {
         let line = self.lines.remove(at)?;
         if line.may_drop {
@@ -74,7 +74,7 @@ impl LogQueue {
             return;
         }
         state.bytes += text.len();
-        state.lines.push_back(Line { text, may_drop: true });
+        state.lines.push_back(LogLine { text, may_drop: true });
         state.shrink_to(QUEUE_BYTES_MAX);
         drop(state);
         self.has_lines.notify_one();
@@ -82,7 +82,7 @@ impl LogQueue {
 
     /// Adds a line that is never dropped. The queue's limit doesn't cover it, so use this rarely.
     pub fn push_vital(&self, text: Vec<u8>) {
-        self.state().lines.push_back(Line { text, may_drop: false });
+        self.state().lines.push_back(LogLine { text, may_drop: false });
         self.has_lines.notify_one();
     }
 
@@ -99,7 +99,7 @@ impl LogQueue {
     /// Waits until the queued lines are written, but for three seconds at most.
     pub fn flush(&self) {
         let wait = |timeout| {
-            drop(self.is_written.wait_timeout_while(self.state(), timeout, State::is_busy));
+            drop(self.is_written.wait_timeout_while(self.state(), timeout, LogQueueState::is_busy));
         };
         wait(ALL_LINES_TIMEOUT);
         self.state().shrink_to(LAST_LINES_BYTES);
@@ -148,7 +148,7 @@ impl LogQueue {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, LogQueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

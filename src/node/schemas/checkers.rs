@@ -11,15 +11,15 @@ use bytes::Bytes;
 
 use super::follower::Waiter;
 use super::verdict::{Judge, Knowledge};
-use super::{Queue, SchemaMail, Schemas};
+use super::{LateQueue, SchemaMail, Schemas};
 use crate::mail::{Mailbox, ShardMail};
 use crate::os::host;
-use hutong_core::shard::boundary::schemas::{RecordChecks, UncheckedBatch, Verdict};
+use hutong_core::shard::boundary::schemas::{RecordChecks, SchemaVerdict, UncheckedBatch};
 
 /// The queue of the threads, and what they have counted.
 #[derive(Debug, Default)]
 pub(super) struct Checkers {
-    jobs: Queue<Job>,
+    jobs: LateQueue<CheckJob>,
     threads: AtomicUsize,
     waiting: AtomicU64,
     bytes: AtomicU64,
@@ -43,25 +43,25 @@ pub struct CheckCounts {
 
 /// The check of one request.
 #[derive(Debug)]
-pub(super) struct Job {
+pub(super) struct CheckJob {
     batches: Vec<UncheckedBatch>,
-    asker: Asker,
-    step: Step,
+    asker: VerdictReceiver,
+    step: CheckAttempt,
 }
 
 /// Who gets the verdicts of a check.
 #[derive(Debug)]
-pub(super) enum Asker {
+pub(super) enum VerdictReceiver {
     Shard {
         number: u64,
         mailbox: Mailbox,
     },
     /// A caller that tries its records before it sends them.
-    Trial(flume::Sender<Vec<Verdict>>),
+    Trial(flume::Sender<Vec<SchemaVerdict>>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum CheckAttempt {
     First,
     /// The node has read the topic to its end since the job came.
     Confirmed,
@@ -71,32 +71,33 @@ enum Step {
 
 impl Schemas {
     /// Begins a check, and the threads if it is the first. It must be called on a shard's thread.
-    pub(super) fn check(&self, batches: Vec<UncheckedBatch>, asker: Asker) {
-        let (checkers, job) = (&self.0.checkers, Job { batches, asker, step: Step::First });
+    pub(super) fn check(&self, batches: Vec<UncheckedBatch>, asker: VerdictReceiver) {
+        let (checkers, job) =
+            (&self.0.checkers, CheckJob { batches, asker, step: CheckAttempt::First });
         checkers.waiting.fetch_add(1, Ordering::Relaxed);
         if self.spawn_follower() && self.spawn_checkers() {
             return checkers.jobs.push(job);
         }
-        let verdicts = vec![Verdict::Unknown; job.batches.len()];
+        let verdicts = vec![SchemaVerdict::Unknown; job.batches.len()];
         checkers.finish(job, verdicts);
     }
 
     /// Checks a batch as its topic's leader would. It doesn't block. The caller must limit how many
     /// bytes it has under way.
-    pub async fn try_batch(&self, bytes: Bytes, checks: RecordChecks) -> Verdict {
+    pub async fn try_batch(&self, bytes: Bytes, checks: RecordChecks) -> SchemaVerdict {
         let (reply, verdicts) = flume::bounded(1);
         let batch = UncheckedBatch { bytes, checks };
         self.0
             .link
             .tell_first_shard(ShardMail::Schemas(Box::new(SchemaMail::Try { batch, reply })));
         let verdicts = verdicts.recv_async().await.unwrap_or_default();
-        verdicts.into_iter().next().unwrap_or(Verdict::Unknown)
+        verdicts.into_iter().next().unwrap_or(SchemaVerdict::Unknown)
     }
 
     /// Repeats a check after the follower has read the topic to its end, or has failed to.
-    pub(super) fn check_again(&self, job: Job, is_confirmed: bool) {
-        let step = if is_confirmed { Step::Confirmed } else { Step::Unconfirmed };
-        self.0.checkers.jobs.push(Job { step, ..job });
+    pub(super) fn check_again(&self, job: CheckJob, is_confirmed: bool) {
+        let step = if is_confirmed { CheckAttempt::Confirmed } else { CheckAttempt::Unconfirmed };
+        self.0.checkers.jobs.push(CheckJob { step, ..job });
     }
 
     /// The numbers of the checks. `None` if there has been none.
@@ -118,15 +119,18 @@ impl Schemas {
         self.spawn("schema-checks", &self.0.checkers.threads, self.0.link.shard_count(), work)
     }
 
-    fn run(&self, job: Job) {
-        let knowledge =
-            if job.step == Step::Confirmed { Knowledge::Current } else { Knowledge::MaybeBehind };
+    fn run(&self, job: CheckJob) {
+        let knowledge = if job.step == CheckAttempt::Confirmed {
+            Knowledge::Current
+        } else {
+            Knowledge::MaybeBehind
+        };
         let view = self.view();
         let mut judge = Judge::new(&view.registry, knowledge);
         let mut verdicts = Vec::with_capacity(job.batches.len());
         for batch in &job.batches {
             match judge.batch(batch) {
-                Verdict::Unknown if job.step == Step::First => {
+                SchemaVerdict::Unknown if job.step == CheckAttempt::First => {
                     return self.0.waiters.push(Waiter::Check(job));
                 }
                 verdict => verdicts.push(verdict),
@@ -137,17 +141,17 @@ impl Schemas {
 }
 
 impl Checkers {
-    fn finish(&self, Job { batches, asker, .. }: Job, verdicts: Vec<Verdict>) {
+    fn finish(&self, CheckJob { batches, asker, .. }: CheckJob, verdicts: Vec<SchemaVerdict>) {
         self.waiting.fetch_sub(1, Ordering::Relaxed);
         let (number, mailbox) = match asker {
-            Asker::Shard { number, mailbox } => (number, mailbox),
-            Asker::Trial(caller) => return caller.send(verdicts).unwrap_or_default(),
+            VerdictReceiver::Shard { number, mailbox } => (number, mailbox),
+            VerdictReceiver::Trial(caller) => return caller.send(verdicts).unwrap_or_default(),
         };
         for (batch, verdict) in batches.into_iter().zip(&verdicts) {
             let count = match verdict {
-                Verdict::Passed => &self.passed,
-                Verdict::Mismatch { .. } | Verdict::Unreadable(_) => &self.refused,
-                Verdict::Unknown => &self.undecided,
+                SchemaVerdict::Passed => &self.passed,
+                SchemaVerdict::Mismatch { .. } | SchemaVerdict::Unreadable(_) => &self.refused,
+                SchemaVerdict::Unknown => &self.undecided,
             };
             count.fetch_add(1, Ordering::Relaxed);
             self.bytes.fetch_add(batch.bytes.len() as u64, Ordering::Relaxed);

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::checkers::Job;
+use super::checkers::CheckJob;
 use super::link::unavailable;
-use super::{Failure, Ownership, Schemas, TIMEOUT, View};
+use super::{Ownership, SchemaLogFailure, Schemas, TIMEOUT, View};
 use hutong_core::shard::boundary::schemas::{LogAnswer, LogPart, LogRequest, RegistryTopic};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::kafka::unpack::Unpacked;
@@ -26,9 +26,9 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Somebody who waits until the node has all that was acknowledged before.
 #[derive(Debug)]
 pub(super) enum Waiter {
-    Caller(flume::Sender<Result<(), Failure>>),
+    Caller(flume::Sender<Result<(), SchemaLogFailure>>),
     /// A check that has met an unknown schema.
-    Check(Job),
+    Check(CheckJob),
 }
 
 impl Schemas {
@@ -67,15 +67,17 @@ fn follow(schemas: Schemas) {
 }
 
 /// Reads up to an end that a read index check has confirmed.
-fn catch_up(schemas: &Schemas) -> Result<(), Failure> {
+fn catch_up(schemas: &Schemas) -> Result<(), SchemaLogFailure> {
     let (link, view) = (&schemas.0.link, schemas.view());
     let mut until = Instant::now() + TIMEOUT;
     let known = view.lineage.map(|lineage| lineage.0);
     let mut found = if known.is_some() { known } else { link.find(false, until)? };
-    let mut reading = known.map(|topic| Reading { topic, registry: view.registry, is_new: false });
+    let mut reading =
+        known.map(|topic| TopicReading { topic, registry: view.registry, is_new: false });
     while let Some(topic) = found {
         reading.take_if(|reading| reading.topic.id != topic.id);
-        let Reading { registry, is_new, .. } = reading.get_or_insert_with(|| Reading::anew(topic));
+        let TopicReading { registry, is_new, .. } =
+            reading.get_or_insert_with(|| TopicReading::anew(topic));
         let from = registry.end();
         match link.ask(topic.group, LogRequest::Read { topic: topic.id, from }, until) {
             LogAnswer::Read(part) if part.end < from || !*is_new && has_gap(&part, from) => {
@@ -97,7 +99,7 @@ fn catch_up(schemas: &Schemas) -> Result<(), Failure> {
 }
 
 /// The state into which a topic is being read.
-struct Reading {
+struct TopicReading {
     topic: RegistryTopic,
     registry: Arc<Registry>,
     /// Whether it is read from the start, so that gaps are harmless. Nobody sees it before its end,
@@ -105,9 +107,9 @@ struct Reading {
     is_new: bool,
 }
 
-impl Reading {
-    fn anew(topic: RegistryTopic) -> Reading {
-        Reading { topic, registry: Arc::default(), is_new: true }
+impl TopicReading {
+    fn anew(topic: RegistryTopic) -> TopicReading {
+        TopicReading { topic, registry: Arc::default(), is_new: true }
     }
 }
 
@@ -125,7 +127,7 @@ fn has_gap(part: &LogPart, from: i64) -> bool {
 
 /// Applies the records of a part that are new, batch by batch. A batch that can't be read stops
 /// the registry, since it may have given out ids.
-fn apply(registry: &Registry, part: &LogPart) -> Result<(), Failure> {
+fn apply(registry: &Registry, part: &LogPart) -> Result<(), SchemaLogFailure> {
     let mut skipped = Vec::new();
     for (place, header) in record_batch::batches(&part.batches) {
         let from = registry.end();
@@ -155,21 +157,23 @@ fn apply(registry: &Registry, part: &LogPart) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hutong_core::shard::boundary::schemas::Writer;
-    use hutong_protocol::kafka::record_batch::{Producer, build_batch, set_base_offset_and_epoch};
+    use hutong_core::shard::boundary::schemas::SchemasWriter;
+    use hutong_protocol::kafka::record_batch::{
+        BatchProducer, build_batch, set_base_offset_and_epoch,
+    };
     use hutong_protocol::model::ids::{RaftGroupId, TopicId};
 
     /// A part with a batch of two records at each of these offsets.
     fn part(offsets: &[i64], next: i64) -> LogPart {
         let batch = |offset: &i64| {
-            let mut batch = build_batch(&[(None, b"a"), (None, b"b")], 0, Producer::NONE);
+            let mut batch = build_batch(&[(None, b"a"), (None, b"b")], 0, BatchProducer::NONE);
             set_base_offset_and_epoch(&mut batch, *offset, 0);
             batch
         };
         let topic = RegistryTopic {
             id: TopicId([1; 16]),
             group: RaftGroupId(0),
-            writer: Writer::Registry,
+            writer: SchemasWriter::Registry,
             restores: 0,
             was_promoted: false,
         };

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Failure, SchemaMail};
+use super::{SchemaLogFailure, SchemaMail};
 use crate::mail::{Mailbox, ShardMail};
 use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, RegistryTopic};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, shard_of_group};
@@ -13,13 +13,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The mailboxes of the node's shards.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct ShardMailboxes {
     shards: Vec<Mailbox>,
 }
 
-impl Link {
-    pub fn new(shards: Vec<Mailbox>) -> Link {
-        Link { shards }
+impl ShardMailboxes {
+    pub fn new(shards: Vec<Mailbox>) -> ShardMailboxes {
+        ShardMailboxes { shards }
     }
 
     pub fn shard_count(&self) -> usize {
@@ -42,7 +42,11 @@ impl Link {
     }
 
     /// The topic as the leader of the catalog knows it. With `create`, a missing one is made.
-    pub fn find(&self, create: bool, until: Instant) -> Result<Option<RegistryTopic>, Failure> {
+    pub fn find(
+        &self,
+        create: bool,
+        until: Instant,
+    ) -> Result<Option<RegistryTopic>, SchemaLogFailure> {
         loop {
             match self.ask(CATALOG_GROUP, LogRequest::Find { create }, until) {
                 LogAnswer::Found(topic) => return Ok(topic),
@@ -58,7 +62,7 @@ impl Link {
         topic: RegistryTopic,
         answer: LogAnswer,
         until: Instant,
-    ) -> Result<Option<RegistryTopic>, Failure> {
+    ) -> Result<Option<RegistryTopic>, SchemaLogFailure> {
         pause_after(answer, until)?;
         Ok(match self.ask(CATALOG_GROUP, LogRequest::Find { create: false }, until) {
             LogAnswer::Found(found) => found,
@@ -71,11 +75,11 @@ impl Link {
 ///
 /// # Errors
 /// If that answer is final, or no time is left.
-pub(super) fn pause_after(answer: LogAnswer, until: Instant) -> Result<(), Failure> {
+pub(super) fn pause_after(answer: LogAnswer, until: Instant) -> Result<(), SchemaLogFailure> {
     let why = match answer {
-        LogAnswer::Refused(why) => return Err(Failure::Refused(why)),
+        LogAnswer::Refused(why) => return Err(SchemaLogFailure::Refused(why)),
         LogAnswer::NoSpace => {
-            return Err(Failure::NoSpace(format!(
+            return Err(SchemaLogFailure::NoSpace(format!(
                 "the disk of the node that leads topic {SCHEMAS_TOPIC} is full: free some space"
             )));
         }
@@ -90,8 +94,8 @@ pub(super) fn pause_after(answer: LogAnswer, until: Instant) -> Result<(), Failu
 }
 
 /// The failure of a request that nobody has answered, for this reason.
-pub(super) fn unavailable(why: &str) -> Failure {
-    Failure::Unavailable(format!(
+pub(super) fn unavailable(why: &str) -> SchemaLogFailure {
+    SchemaLogFailure::Unavailable(format!(
         "topic {SCHEMAS_TOPIC} isn't available, since {why}: try again, and see 'hutong cluster \
          status'"
     ))

@@ -22,11 +22,11 @@ use crate::os::host;
 pub use checkers::CheckCounts;
 use checkers::Checkers;
 use follower::Waiter;
-pub use hutong_core::shard::boundary::schemas::Verdict;
-use hutong_core::shard::boundary::schemas::{RegistryTopic, Writer};
+pub use hutong_core::shard::boundary::schemas::SchemaVerdict;
+use hutong_core::shard::boundary::schemas::{RegistryTopic, SchemasWriter};
 use hutong_schema::registry::Registry;
 pub use lineage::Lineage;
-use link::Link;
+use link::ShardMailboxes;
 pub use shard_side::SchemaMail;
 pub(crate) use shard_side::ShardSchemas;
 
@@ -45,15 +45,16 @@ const SYNC_TIMEOUT: Duration = TIMEOUT.saturating_mul(2);
 /// The stack of a thread that parses schemas. It only takes memory as far as it is used.
 const STACK_BYTES: usize = 16 << 20;
 
-/// A handle of the node's schemas. Calls that return a [`Failure`] block for up to some seconds.
+/// A handle of the node's schemas. Calls that return a [`SchemaLogFailure`] block for up to some
+/// seconds.
 #[derive(Clone, Debug)]
-pub struct Schemas(Arc<Shared>);
+pub struct Schemas(Arc<SchemasState>);
 
 #[derive(Debug)]
-struct Shared {
-    link: Link,
+struct SchemasState {
+    link: ShardMailboxes,
     view: Mutex<View>,
-    waiters: Queue<Waiter>,
+    waiters: LateQueue<Waiter>,
     /// How many threads follow the topic: one at most.
     followers: AtomicUsize,
     /// Whether the follower's last attempt has reached the end of the topic.
@@ -63,19 +64,19 @@ struct Shared {
 
 /// Both ends of a queue, whose threads start later.
 #[derive(Debug)]
-struct Queue<T> {
+struct LateQueue<T> {
     sender: flume::Sender<T>,
     receiver: flume::Receiver<T>,
 }
 
-impl<T> Default for Queue<T> {
-    fn default() -> Queue<T> {
+impl<T> Default for LateQueue<T> {
+    fn default() -> LateQueue<T> {
         let (sender, receiver) = flume::unbounded();
-        Queue { sender, receiver }
+        LateQueue { sender, receiver }
     }
 }
 
-impl<T> Queue<T> {
+impl<T> LateQueue<T> {
     fn push(&self, item: T) {
         // Sending can't fail, since the queue has a receiver.
         let _ = self.sender.send(item);
@@ -118,7 +119,7 @@ pub enum Appended {
 
 /// Why the registry's topic can't be read or written. The text has the cause and the cure.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
+pub enum SchemaLogFailure {
     /// No answer has come in time. A change may have been made all the same.
     #[error("{0}")]
     Unavailable(String),
@@ -132,9 +133,9 @@ pub enum Failure {
 impl View {
     fn of(registry: Arc<Registry>, topic: RegistryTopic) -> View {
         let ownership = match topic.writer {
-            Writer::Registry => Ownership::Own,
-            Writer::Mirror => Ownership::Mirrored,
-            Writer::Clients => Ownership::Foreign,
+            SchemasWriter::Registry => Ownership::Own,
+            SchemasWriter::Mirror => Ownership::Mirrored,
+            SchemasWriter::Clients => Ownership::Foreign,
         };
         View { registry, topic: ownership, lineage: Some(Lineage(topic)) }
     }
@@ -147,10 +148,10 @@ impl View {
 impl Schemas {
     /// The handle of a node with these shards. It starts no thread.
     pub fn new(shards: Vec<Mailbox>) -> Schemas {
-        Schemas(Arc::new(Shared {
-            link: Link::new(shards),
+        Schemas(Arc::new(SchemasState {
+            link: ShardMailboxes::new(shards),
             view: Mutex::default(),
-            waiters: Queue::default(),
+            waiters: LateQueue::default(),
             followers: AtomicUsize::new(0),
             is_current: AtomicBool::new(false),
             checkers: Checkers::default(),
@@ -174,7 +175,7 @@ impl Schemas {
     ///
     /// # Errors
     /// If no leader confirms that in time.
-    pub fn sync(&self) -> Result<View, Failure> {
+    pub fn sync(&self) -> Result<View, SchemaLogFailure> {
         let link = &self.0.link;
         if !self.is_following() && link.find(false, Instant::now() + TIMEOUT)?.is_none() {
             return Ok(View::without_topic());

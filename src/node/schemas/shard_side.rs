@@ -3,10 +3,10 @@
 use slab::Slab;
 
 use super::Schemas;
-use super::checkers::Asker;
+use super::checkers::VerdictReceiver;
 use crate::mail::Mailbox;
 use hutong_core::shard::boundary::schemas::{
-    LogAnswer, LogRequest, SchemaInput, SchemaOutput, UncheckedBatch, Verdict,
+    LogAnswer, LogRequest, SchemaInput, SchemaOutput, SchemaVerdict, UncheckedBatch,
 };
 use hutong_core::shard::input::Input;
 use hutong_protocol::model::ids::RaftGroupId;
@@ -19,7 +19,7 @@ pub enum SchemaMail {
     /// Check a batch for a caller. The shard only starts the threads for that.
     Try {
         batch: UncheckedBatch,
-        reply: flume::Sender<Vec<Verdict>>,
+        reply: flume::Sender<Vec<SchemaVerdict>>,
     },
     /// A request for the leader of a group.
     Ask {
@@ -29,7 +29,7 @@ pub enum SchemaMail {
     },
     Checked {
         number: u64,
-        verdicts: Vec<Verdict>,
+        verdicts: Vec<SchemaVerdict>,
     },
 }
 
@@ -54,7 +54,7 @@ impl ShardSchemas {
                 return None;
             }
             SchemaMail::Try { batch, reply } => {
-                self.schemas.check(vec![batch], Asker::Trial(reply));
+                self.schemas.check(vec![batch], VerdictReceiver::Trial(reply));
                 return None;
             }
             // The asker has given up, so an append would come as a surprise.
@@ -74,7 +74,7 @@ impl ShardSchemas {
                 _ = self.replies.remove(number as usize).try_send(answer);
             }
             SchemaOutput::Check { number, batches } => {
-                self.schemas.check(batches, Asker::Shard { number, mailbox })
+                self.schemas.check(batches, VerdictReceiver::Shard { number, mailbox })
             }
         }
     }

@@ -4,21 +4,21 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
-use super::link::{Link, pause_after};
-use super::{Appended, Failure, Ownership, Schemas, TIMEOUT, View};
-use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, RegistryTopic, Writer};
+use super::link::{ShardMailboxes, pause_after};
+use super::{Appended, Ownership, SchemaLogFailure, Schemas, TIMEOUT, View};
+use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, RegistryTopic, SchemasWriter};
 use hutong_protocol::kafka::record_batch::{
-    self, BATCH_HEADER_BYTES, NewRecord, Producer, build_timed_batch,
+    self, BATCH_HEADER_BYTES, BatchProducer, NewRecord, build_timed_batch,
 };
 use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
-use hutong_schema::registry::Record;
+use hutong_schema::registry::RecordToAppend;
 
 impl Schemas {
     /// Like [`Schemas::sync`], for a caller that is about to write. A missing topic is created.
     ///
     /// # Errors
     /// As for `sync`, or if the registry may not write.
-    pub fn prepare(&self) -> Result<View, Failure> {
+    pub fn prepare(&self) -> Result<View, SchemaLogFailure> {
         let until = Instant::now() + TIMEOUT;
         loop {
             let view = self.sync()?;
@@ -27,8 +27,8 @@ impl Schemas {
             }
             // The topic's leader may not have heard of an adoption yet, so the catalog's is asked.
             match self.0.link.find(true, until)?.map(|topic| topic.writer) {
-                Some(Writer::Mirror) => return Err(is_mirrored()),
-                Some(Writer::Clients) => return Err(is_foreign()),
+                Some(SchemasWriter::Mirror) => return Err(is_mirrored()),
+                Some(SchemasWriter::Clients) => return Err(is_foreign()),
                 _ => pause_after(LogAnswer::Retry("its leader is behind".into()), until)?,
             }
         }
@@ -38,7 +38,12 @@ impl Schemas {
     ///
     /// # Errors
     /// If the registry may not write, the disk is full, or no leader answers in time.
-    pub fn append(&self, view: &View, end: i64, records: &[Record]) -> Result<Appended, Failure> {
+    pub fn append(
+        &self,
+        view: &View,
+        end: i64,
+        records: &[RecordToAppend],
+    ) -> Result<Appended, SchemaLogFailure> {
         let Some(lineage) = view.lineage else { return Ok(Appended::Overtaken) };
         let records = Vec::from_iter(records.iter().map(|record| NewRecord {
             key: Some(&record.key),
@@ -46,7 +51,7 @@ impl Schemas {
             timestamp_delta_ms: 0,
         }));
         // The leader gives the batch its time.
-        let batch = build_timed_batch(&records, 0, Producer::NONE).into();
+        let batch = build_timed_batch(&records, 0, BatchProducer::NONE).into();
         let appended = append_batch(&self.0.link, lineage.0, end, &batch)?;
         if appended == Appended::Done {
             self.sync()?;
@@ -58,11 +63,11 @@ impl Schemas {
 /// Repeats an append until its fate is known. That is harmless, since only one batch can begin at
 /// `end`.
 fn append_batch(
-    link: &Link,
+    link: &ShardMailboxes,
     mut topic: RegistryTopic,
     end: i64,
     batch: &Bytes,
-) -> Result<Appended, Failure> {
+) -> Result<Appended, SchemaLogFailure> {
     let (id, until) = (topic.id, Instant::now() + TIMEOUT);
     let mut is_in_doubt = false;
     loop {
@@ -98,15 +103,15 @@ fn begins_with(batches: &[u8], offset: i64, batch: &[u8]) -> bool {
     })
 }
 
-fn is_mirrored() -> Failure {
-    Failure::Refused(format!(
+fn is_mirrored() -> SchemaLogFailure {
+    SchemaLogFailure::Refused(format!(
         "topic {SCHEMAS_TOPIC} is a mirror's copy, so this registry only reads: make the change at \
          the source, or run 'hutong mirror promote --from SOURCE {SCHEMAS_TOPIC}'"
     ))
 }
 
-fn is_foreign() -> Failure {
-    Failure::Refused(format!(
+fn is_foreign() -> SchemaLogFailure {
+    SchemaLogFailure::Refused(format!(
         "topic {SCHEMAS_TOPIC} wasn't made by this registry, so it only reads: stop any other \
          registry that writes there, and run 'hutong schema adopt'"
     ))

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use hutong_core::shard::peers::wire::Request;
-use hutong_protocol::duplex::{self, Frames, Kind};
+use hutong_protocol::duplex::{self, FrameKind, Frames};
 use hutong_protocol::limits::{JOURNAL_QUESTIONS_MAX, SMALL_FRAME_BYTES_MAX};
 use hutong_protocol::model::ids::ListenerId;
 use hutong_tls::NodeTls;
@@ -36,11 +36,11 @@ pub(super) trait Conversation {
 /// The threads that accept connections. They end when this is dropped.
 pub(super) struct EarlyPort {
     acceptors: Vec<JoinHandle<()>>,
-    shared: Arc<Shared>,
+    shared: Arc<EarlyPortState>,
 }
 
 /// The state that the threads share.
-struct Shared {
+struct EarlyPortState {
     tls: NodeTls,
     converse: Box<dyn Fn() -> Box<dyn Conversation> + Send + Sync>,
     is_over: AtomicBool,
@@ -55,7 +55,7 @@ impl EarlyPort {
         sockets: &[Vec<OwnedFd>],
         converse: impl Fn() -> C + Send + Sync + 'static,
     ) -> EarlyPort {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(EarlyPortState {
             tls: tls.clone(),
             converse: Box::new(move || Box::new(converse())),
             is_over: AtomicBool::new(false),
@@ -92,7 +92,7 @@ impl Drop for EarlyPort {
 }
 
 /// Accepts connections. The socket is non-blocking, since a shard may use it later.
-fn accept(listener: &TcpListener, id: ListenerId, shared: &Arc<Shared>) {
+fn accept(listener: &TcpListener, id: ListenerId, shared: &Arc<EarlyPortState>) {
     while !shared.is_over.load(Ordering::Relaxed) {
         let mut waits = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
         if poll(&mut waits, PollTimeout::from(CHECK_INTERVAL_MS)) != Ok(1) {
@@ -120,7 +120,7 @@ fn accept(listener: &TcpListener, id: ListenerId, shared: &Arc<Shared>) {
 }
 
 /// Answers the requests of one connection.
-fn answer_all(socket: TcpStream, id: ListenerId, shared: &Shared) -> Result<()> {
+fn answer_all(socket: TcpStream, id: ListenerId, shared: &EarlyPortState) -> Result<()> {
     socket.set_nonblocking(false)?;
     socket.set_read_timeout(Some(SILENCE_TIMEOUT))?;
     socket.set_write_timeout(Some(SILENCE_TIMEOUT))?;
@@ -129,13 +129,13 @@ fn answer_all(socket: TcpStream, id: ListenerId, shared: &Shared) -> Result<()> 
     loop {
         let received = read_frame(&mut stream)?;
         let frame = Frames::new(&received, SMALL_FRAME_BYTES_MAX).cut()?;
-        let frame = frame.filter(|frame| frame.kind == Kind::Request).context("no request")?;
+        let frame = frame.filter(|frame| frame.kind == FrameKind::Request).context("no request")?;
         let payload = conversation.answer(Request::decode(frame.payload)?)?;
         if shared.is_over.load(Ordering::Relaxed) {
             bail!("the start goes on");
         }
         let mut answer = Vec::new();
-        duplex::put(&mut answer, Kind::Answer, frame.serial, &payload);
+        duplex::put(&mut answer, FrameKind::Answer, frame.serial, &payload);
         stream.write_all(&answer)?;
     }
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, bail, ensure};
 
 use super::answer_while_empty::EmptyPort;
-use super::successor::{self, Identity};
+use super::successor::{self, JoiningId};
 use crate::config::Config;
 use crate::config::peers::Peer;
 use crate::config::security::exposure::check_new_node;
@@ -40,7 +40,7 @@ struct Existing {
 }
 
 /// Another node's answer to the question whether it has a cluster.
-enum Answer {
+enum FoundingAnswer {
     Cluster(Box<Existing>),
     /// The node has no layout, and was started to found a cluster with the same nodes.
     Founder,
@@ -137,8 +137,8 @@ fn find(
     loop {
         let answers = ask_others(config, &tls.dialer());
         let unclear = others(config).zip(&answers).filter_map(|(peer, answer)| match answer {
-            Answer::Unclear(why) => Some(format!("{peer}: {why}")),
-            Answer::Cluster(_) | Answer::Founder => None,
+            FoundingAnswer::Unclear(why) => Some(format!("{peer}: {why}")),
+            FoundingAnswer::Cluster(_) | FoundingAnswer::Founder => None,
         });
         let unclear = BTreeSet::from_iter(unclear);
         let existing = newest(answers);
@@ -200,26 +200,26 @@ fn wait_for_id(
         let identity = match &existing {
             Some(cluster) => match cluster.hello.levels.current.check_floor() {
                 Ok(()) => successor::identity(&config, &cluster.layout)?,
-                Err(why) => Identity::NotYet(why),
+                Err(why) => JoiningId::NotYet(why),
             },
-            None => Identity::NotYet(format!(
+            None => JoiningId::NotYet(format!(
                 "an earlier start has found it, and none of its nodes serves. If it is gone for \
                  good, empty {} to found a new one",
                 config.data_dir.display()
             )),
         };
         match identity {
-            Identity::Own => return Ok(Config { join: true, ..config }),
-            Identity::New(id) => {
+            JoiningId::Own => return Ok(Config { join: true, ..config }),
+            JoiningId::New(id) => {
                 let old = config.node_id;
                 tracing::info!("node {old} was removed: this one replaces it as node {id}");
                 return Ok(config.as_successor(id));
             }
-            Identity::NotYet(why) if why != logged => {
+            JoiningId::NotYet(why) if why != logged => {
                 tracing::info!("waits to join the cluster: {why}");
                 logged = why;
             }
-            Identity::NotYet(_) => {}
+            JoiningId::NotYet(_) => {}
         }
         if !keep_waiting() {
             bail!("stopped before it has joined the cluster");
@@ -235,7 +235,7 @@ fn others(config: &Config) -> impl Iterator<Item = &Peer> {
 }
 
 /// Asks all other nodes at the same time, and returns their answers in the order of `--peers`.
-fn ask_others(config: &Config, dialer: &Dialer) -> Vec<Answer> {
+fn ask_others(config: &Config, dialer: &Dialer) -> Vec<FoundingAnswer> {
     std::thread::scope(|scope| {
         let asking = others(config).map(|peer| {
             std::thread::Builder::new().spawn_scoped(scope, move || ask(config, dialer, peer))
@@ -243,32 +243,36 @@ fn ask_others(config: &Config, dialer: &Dialer) -> Vec<Answer> {
         let answers = Vec::from_iter(asking).into_iter().map(|thread| {
             thread?.join().map_err(|_| Error::msg("the thread that asks it has failed"))?
         });
-        let answers = answers.map(|answer: Result<Answer>| {
-            answer.unwrap_or_else(|why| Answer::Unclear(format!("{why:#}")))
+        let answers = answers.map(|answer: Result<FoundingAnswer>| {
+            answer.unwrap_or_else(|why| FoundingAnswer::Unclear(format!("{why:#}")))
         });
         answers.collect()
     })
 }
 
 /// Asks a node for its layout. The nodes of a cluster that is still forming have none.
-fn ask(config: &Config, dialer: &Dialer, peer: &Peer) -> Result<Answer> {
+fn ask(config: &Config, dialer: &Dialer, peer: &Peer) -> Result<FoundingAnswer> {
     let cluster_id = config.cluster_id.as_deref().unwrap_or_default();
     let mut node = NodeConnection::open_by(dialer, &peer.host, peer.port, cluster_id, TIMEOUT)?;
     let layout = wire::layout(&node.ask(&Request::Layout)?)?;
     let hello = node.hello;
     Ok(match layout {
-        Some(layout) => Answer::Cluster(Box::new(Existing { hello, layout })),
-        None if hello.node != peer.node => Answer::Unclear(format!("node {} is there", hello.node)),
-        None if was_formed_by_peers(&hello, config) => Answer::Founder,
-        None => Answer::Unclear("it was started with other --peers, and doesn't serve yet".into()),
+        Some(layout) => FoundingAnswer::Cluster(Box::new(Existing { hello, layout })),
+        None if hello.node != peer.node => {
+            FoundingAnswer::Unclear(format!("node {} is there", hello.node))
+        }
+        None if was_formed_by_peers(&hello, config) => FoundingAnswer::Founder,
+        None => FoundingAnswer::Unclear(
+            "it was started with other --peers, and doesn't serve yet".into(),
+        ),
     })
 }
 
 /// The cluster with the newest layout among these answers.
-fn newest(answers: Vec<Answer>) -> Option<Existing> {
+fn newest(answers: Vec<FoundingAnswer>) -> Option<Existing> {
     let clusters = answers.into_iter().filter_map(|answer| match answer {
-        Answer::Cluster(cluster) => Some(*cluster),
-        Answer::Founder | Answer::Unclear(_) => None,
+        FoundingAnswer::Cluster(cluster) => Some(*cluster),
+        FoundingAnswer::Founder | FoundingAnswer::Unclear(_) => None,
     });
     clusters.max_by_key(|cluster| cluster.layout.epoch)
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 
-use crate::data_dir::folders::Survey;
+use crate::data_dir::folders::DirectorySurvey;
 use crate::data_dir::mark;
 use crate::data_dir::{
     DataDir, GONE, Missing, dense_of_name, group_dir, known_nodes, names_in, replace_file,
@@ -98,7 +98,7 @@ pub(crate) fn fence_copy(dir: &DataDir) -> Result<()> {
 }
 
 fn files_of(dir: &DataDir) -> Result<Vec<GroupFiles>> {
-    let survey = Survey::of(dir.path(), dir.facts())?;
+    let survey = DirectorySurvey::of(dir.path(), dir.facts())?;
     // The writes of a killed process must reach the disk first.
     dir.prepare_groups(&survey, Missing::Leave)?;
     survey.groups.into_iter().map(|group| dir.group_files(group)).collect()

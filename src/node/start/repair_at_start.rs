@@ -20,7 +20,7 @@ use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::replica::vote::VOTE_FILE_BYTES;
 use hutong_core::shard::peers::wire::repair::{JournalPlace, NotHeld};
 use hutong_core::shard::repair::at_start::{
-    BEHIND_ALL, DamageAtStart, OtherNode, Repaired, RunningNode, Target, Write, give_held,
+    BEHIND_ALL, DamageAtStart, OtherNode, Repaired, RepairedFile, RunningNode, Write, give_held,
     rewrite_headers,
 };
 use hutong_core::shard::start::open::damage_at_start;
@@ -87,7 +87,7 @@ pub fn repair_at_start(
             answers.get_or_insert_with(|| answer_at_start(config, tls, dir, sockets));
             let write = &mut |target, at, bytes: &[u8]| {
                 write_to(dir, group, target, at, bytes)?;
-                if target == Target::Vote {
+                if target == RepairedFile::Vote {
                     files.vote.resize(VOTE_FILE_BYTES, 0);
                     files.vote[at as usize..][..bytes.len()].copy_from_slice(bytes);
                 }
@@ -145,13 +145,13 @@ fn repair_headers(
 fn write_to(
     dir: &Path,
     group: RaftGroupId,
-    target: Target,
+    target: RepairedFile,
     at: u64,
     bytes: &[u8],
 ) -> Result<(), String> {
     let path = match target {
-        Target::Segment(segment) => segment_path(dir, group, segment),
-        Target::Vote => group_dir(dir, group).join("vote"),
+        RepairedFile::Segment(segment) => segment_path(dir, group, segment),
+        RepairedFile::Vote => group_dir(dir, group).join("vote"),
     };
     let written = File::options().write(true).open(&path).and_then(|file| {
         file.write_all_at(bytes, at)?;
@@ -178,7 +178,7 @@ fn repair(
         let client = connect(config, tls, address);
         let repaired = client
             .map_err(|error| format!("{error:#}"))
-            .and_then(|client| damage.repair(source, &mut Asked { client, node }, write));
+            .and_then(|client| damage.repair(source, &mut AskedNode { client, node }, write));
         match repaired {
             Ok(Repaired::Nothing) if should_log => {
                 tracing::warn!("Raft group {group}: node {node} doesn't have it yet");
@@ -253,12 +253,12 @@ fn connect(config: &ShardConfig, tls: &NodeTls, to: &NodeAddress) -> anyhow::Res
 }
 
 /// A node that is asked for entries.
-struct Asked {
+struct AskedNode {
     client: JournalClient,
     node: NodeId,
 }
 
-impl OtherNode for Asked {
+impl OtherNode for AskedNode {
     fn node(&self) -> NodeId {
         self.node
     }

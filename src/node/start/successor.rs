@@ -12,7 +12,7 @@ use hutong_core::metadata::layout::{Layout, NodeState};
 use hutong_protocol::model::ids::NodeId;
 
 /// The id under which a node with an empty data directory joins.
-pub(super) enum Identity {
+pub(super) enum JoiningId {
     Own,
     New(NodeId),
     /// The node has no id to join with yet. The text says why.
@@ -23,16 +23,16 @@ pub(super) enum Identity {
 ///
 /// # Errors
 /// If the cluster knows the node with another data directory.
-pub(super) fn identity(config: &Config, layout: &Layout) -> Result<Identity> {
+pub(super) fn identity(config: &Config, layout: &Layout) -> Result<JoiningId> {
     let id = config.node_id;
     let Some(own) = config.peers.iter().find(|peer| peer.node == id) else {
-        return Ok(Identity::Own);
+        return Ok(JoiningId::Own);
     };
     let address = Some((own.host.clone(), own.port));
     let here = layout.nodes.iter().find(|(_, node)| node.address == address);
     let known = match layout.nodes.get_key_value(&id) {
-        Some((_, node)) if node.directory == 0 || config.join => return Ok(Identity::Own),
-        None if !layout.forgotten.contains(&id) => return Ok(Identity::Own),
+        Some((_, node)) if node.directory == 0 || config.join => return Ok(JoiningId::Own),
+        None if !layout.forgotten.contains(&id) => return Ok(JoiningId::Own),
         // A node that has lost its disk first looks for itself in the layout by its address, and
         // only then by its id. `--node-id` may by now belong to a replacement at another address.
         known => here.or(known),
@@ -41,14 +41,14 @@ pub(super) fn identity(config: &Config, layout: &Layout) -> Result<Identity> {
         layout.nodes.keys().chain(&layout.forgotten).max().map_or(0, |highest| highest.0 + 1);
     let add = format!("hutong cluster add {next}@{}", own.address());
     match known.filter(|(_, node)| node.state != NodeState::Leaving) {
-        Some((new, node)) if node.directory == 0 => Ok(Identity::New(*new)),
+        Some((new, node)) if node.directory == 0 => Ok(JoiningId::New(*new)),
         Some((lost, _)) => bail!(
             "node {lost} comes with another data directory than the one the cluster knows, so what \
              it held and whom it voted for is lost. Start it with its own directory. If that is \
              gone, run 'hutong cluster remove {lost}' and '{add}', and start this node again. If \
              node {lost} runs elsewhere, give this one a --node-id of its own"
         ),
-        None => Ok(Identity::NotYet(format!(
+        None => Ok(JoiningId::NotYet(format!(
             "node {id} was removed, and '{add}' gives this one a new id"
         ))),
     }

@@ -13,18 +13,18 @@ use serde_json::{Value, json};
 
 use super::schemas::encode;
 use super::{Form, Handler, Problem, Result, Visitor, table, trash, unknown};
-use hutong_client::cluster::{Cluster, Key, topic};
+use hutong_client::cluster::{Cluster, PartitionName, topic};
 use hutong_client::group::consumer_group;
 use hutong_client::group::coordinator::Committed;
-use hutong_client::group::reset::{Reset, Target, topic_names};
+use hutong_client::group::reset::{Reset, ResetTarget, topic_names};
 use hutong_client::losses::{self, losses};
-use hutong_client::produce::{Entry, Receipts, SendOptions, Sender, new_producer};
+use hutong_client::produce::{OutgoingRecord, Receipts, SendOptions, Sender, new_producer};
 use hutong_client::records::retry::RetryTimeout;
 use hutong_client::settings::{Of, describe, without_effect};
 use hutong_client::topic::change::{self, NewTopic};
 use hutong_client::topic::trash::{parse_id, shown_id};
 use hutong_client::transaction::abort::{self, Ended};
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::units;
@@ -209,31 +209,31 @@ fn send_timeout() -> RetryTimeout {
 /// A new idempotent producer. A form keeps it, so the brokers recognize a record that comes twice.
 pub fn producer(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     let timeout = send_timeout();
-    let Producer { id, epoch, .. } =
+    let BatchProducer { id, epoch, .. } =
         timeout.retry(|| new_producer(&mut visitor.cluster, &timeout))?;
     // A number in JavaScript has only 53 bits.
     Ok(json!({ "producerId": id.to_string(), "producerEpoch": epoch }))
 }
 
 /// The producer that a form has got from [`producer`], unless the visitor may have none.
-fn kept_producer(form: &Form) -> Result<Option<Producer>> {
+fn kept_producer(form: &Form) -> Result<Option<BatchProducer>> {
     match form.optional::<i64>("producerId")?.filter(|id| *id >= 0) {
         Some(id) => {
-            Ok(Some(Producer { id, epoch: form.number("producerEpoch")?, base_sequence: 0 }))
+            Ok(Some(BatchProducer { id, epoch: form.number("producerEpoch")?, base_sequence: 0 }))
         }
         None => Ok(None),
     }
 }
 
 /// The record that a form describes.
-fn entry(form: &Form) -> Result<Entry<()>> {
+fn entry(form: &Form) -> Result<OutgoingRecord<()>> {
     let headers = pairs(form, "headers")?.into_iter();
-    let entry = Entry {
+    let entry = OutgoingRecord {
         key: Some(form.text("key")).filter(|key| !key.is_empty()).map(Vec::from),
         value: form.text("tombstone").is_empty().then(|| form.text("value").into()),
         headers: headers.map(|(name, value)| (name.into(), Some(value.into()))).collect(),
         partition: form.optional("partition")?,
-        ..Entry::default()
+        ..OutgoingRecord::default()
     };
     let has_empty_value = entry.value.as_ref().is_some_and(Vec::is_empty);
     if has_empty_value && entry.key.is_none() && entry.headers.is_empty() {
@@ -278,11 +278,11 @@ fn send_record(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 /// new `offsets`, the `topicIds`, and a random name of this `preview`.
 pub fn preview_reset(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let target = match form.text("to") {
-        "earliest" => Target::Offset(0),
-        "latest" => Target::Offset(i64::MAX),
-        "offset" => Target::Offset(form.number("at")?),
-        "time" => Target::Time(form.number::<i64>("at")?.max(0)),
-        "shift" => Target::Shift(form.number("at")?),
+        "earliest" => ResetTarget::Offset(0),
+        "latest" => ResetTarget::Offset(i64::MAX),
+        "offset" => ResetTarget::Offset(form.number("at")?),
+        "time" => ResetTarget::Time(form.number::<i64>("at")?.max(0)),
+        "shift" => ResetTarget::Shift(form.number("at")?),
         _ => return Err(Problem::Bad("say where the offsets go".into())),
     };
     let reset = Reset::new(&mut visitor.cluster, form.text("group"), false)?;
@@ -303,7 +303,7 @@ pub fn preview_reset(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 }
 
 /// The ids that the topics of these partitions have now, as one text.
-fn topic_ids(visitor: &mut Visitor<'_>, partitions: &BTreeSet<Key>) -> Result<String> {
+fn topic_ids(visitor: &mut Visitor<'_>, partitions: &BTreeSet<PartitionName>) -> Result<String> {
     let topics = visitor.topics(Some(&topic_names(partitions.iter())))?;
     let ids = BTreeSet::from_iter(topics.iter().map(|topic| topic.topic_id.to_string()));
     Ok(Vec::from_iter(ids).join(","))
@@ -313,8 +313,8 @@ fn chosen_partitions(
     visitor: &mut Visitor<'_>,
     form: &Form,
     reset: &Reset<'_>,
-) -> Result<BTreeSet<Key>> {
-    let mut chosen: BTreeSet<Key> = match form.text("topic") {
+) -> Result<BTreeSet<PartitionName>> {
+    let mut chosen: BTreeSet<PartitionName> = match form.text("topic") {
         "" => reset.old.keys().cloned().collect(),
         name => {
             let partitions = visitor.topic(form)?.partitions.into_iter();
@@ -380,7 +380,7 @@ fn reset_offsets(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let cluster = &mut visitor.cluster;
     let reset = Reset::new(cluster, group, false)?;
     // At an offset that retention has passed since the preview, a consumer may skip to the end.
-    let readable = reset.plan(cluster, &chosen, &Target::Each(new.clone()))?;
+    let readable = reset.plan(cluster, &chosen, &ResetTarget::Each(new.clone()))?;
     if let Some(((name, partition), offset)) = new.iter().find(|(key, at)| readable[*key] != **at) {
         return Err(Problem::Bad(format!(
             "partition {partition} of topic {} no longer has the offset {offset}, so nothing is \

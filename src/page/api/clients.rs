@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Form, Problem, Result, Visitor, cut};
 use crate::page::limits::WEB_UI_ROWS_MAX;
 use hutong_client::clients::{Unlisted, clients, library};
-use hutong_protocol::kafka::client_fields::{Client, Identity, TopicUse};
+use hutong_protocol::kafka::client_fields::{ClientIdentity, DescribedClient, TopicUse};
 
 /// How many topics the list shows that a client writes, and how many that it reads.
 const TOPICS_NAMED: usize = 3;
@@ -30,14 +30,14 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         all.retain(|client| !client.writes.is_empty() || client.has_more_topics);
     }
     all.retain(|client| {
-        let Identity { client_id, user, address, .. } = &client.identity;
+        let ClientIdentity { client_id, user, address, .. } = &client.identity;
         let topics = client.writes.iter().chain(&client.reads).map(|used| &used.topic);
         let library = library(&client.identity);
         [client_id, user, address, &library].into_iter().chain(topics).any(|text| fits(text))
     });
     // Only the magnitude of a rate counts, or the rows would change their places at each refresh.
     let magnitude =
-        |client: &Client| rate(&client.writes).max(rate(&client.reads)).checked_ilog10();
+        |client: &DescribedClient| rate(&client.writes).max(rate(&client.reads)).checked_ilog10();
     all.sort_by_cached_key(|client| Reverse(magnitude(client)));
     let mut answer = json!({ "omitted": cut(&mut all, WEB_UI_ROWS_MAX), "problem": problem });
     answer["rows"] = all.into_iter().map(|client| row(client, &fits)).collect();
@@ -48,8 +48,8 @@ fn rate(uses: &[TopicUse]) -> u64 {
     uses.iter().fold(0, |sum, used| sum.saturating_add(used.bytes_per_second))
 }
 
-fn row(client: Client, fits: &impl Fn(&str) -> bool) -> Value {
-    let Client { identity, connections, writes, reads, has_more_topics } = client;
+fn row(client: DescribedClient, fits: &impl Fn(&str) -> bool) -> Value {
+    let DescribedClient { identity, connections, writes, reads, has_more_topics } = client;
     let mut row = json!({
         "client": identity.client_id,
         "user": identity.user,

@@ -11,12 +11,12 @@ use super::{Form, Result, Visitor, cut, fitting};
 use crate::page::limits::{
     WEB_UI_MEMBERS_MAX, WEB_UI_PARTITIONS_MAX, WEB_UI_ROWS_MAX, WEB_UI_WORK_TIME,
 };
-use hutong_client::cluster::Key;
+use hutong_client::cluster::PartitionName;
 use hutong_client::group::consumer_group::group;
 use hutong_client::group::coordinator::committed;
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::group::standing::{Standing, first_unread, lag, standings};
-use hutong_client::queue::describe::{Queue, Queues, SHARE, queues, sum};
+use hutong_client::queue::describe::{DescribedQueue, Queues, SHARE, queues, sum};
 use hutong_client::queue::holding::subscriptions;
 use hutong_client::queue::letters;
 use hutong_client::topic::offsets::{Offsets, held_back, offsets};
@@ -28,7 +28,7 @@ use hutong_protocol::kafka::share_offsets::QueueState;
 const TOPICS_NAMED: usize = 3;
 
 /// Some groups, and the topics that they read.
-pub struct Survey {
+pub struct GroupsAndTopics {
     pub groups: Vec<Standing>,
     pub topics: Vec<MetadataResponseTopic>,
     pub ends: Offsets,
@@ -38,13 +38,13 @@ pub struct Survey {
     is_whole: bool,
 }
 
-impl Survey {
+impl GroupsAndTopics {
     /// Requests the offsets of the groups for which `is_wanted` is true, and the end offsets of
     /// their topics.
     pub fn ask(
         visitor: &mut Visitor<'_>,
         is_wanted: impl Fn(&ListedGroup) -> bool,
-    ) -> Result<Survey> {
+    ) -> Result<GroupsAndTopics> {
         visitor.check_majority()?;
         let mut listed = groups_of_all(&mut visitor.cluster, Filter::default())?;
         listed.retain(|(_, group)| is_wanted(group));
@@ -58,7 +58,7 @@ impl Survey {
         });
         let (topics, ends) =
             ends(visitor, names_of(groups.iter().flat_map(|group| group.places.keys())))?;
-        Ok(Survey { groups, topics, ends, omitted, is_whole })
+        Ok(GroupsAndTopics { groups, topics, ends, omitted, is_whole })
     }
 }
 
@@ -66,9 +66,9 @@ impl Survey {
 /// group's lag is null if there was no time to read its offsets.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (fits, only) = (form.filter(), Some(form.text("topic")).filter(|topic| !topic.is_empty()));
-    let survey = Survey::ask(visitor, |group| fits(&group.group_id))?;
+    let survey = GroupsAndTopics::ask(visitor, |group| fits(&group.group_id))?;
     let (_, letter_ends) = ends(visitor, letters::topics_of(&survey.groups))?;
-    let Survey { groups, ends, omitted, is_whole, .. } = survey;
+    let GroupsAndTopics { groups, ends, omitted, is_whole, .. } = survey;
     let rows = groups.iter().filter_map(|group| {
         let topics = group.topics();
         if only.is_some_and(|topic| !topics.contains(topic)) {
@@ -139,7 +139,7 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let places = owners.keys().map(|key| ((*key).clone(), committed.get(key).copied())).collect();
     let standing = Standing { places, ..Standing::default() };
     let open = held_back(&mut visitor.cluster, &topics, &ends);
-    let is_held = |key: &&Key| match (standing.places.get(*key), ends.get(*key)) {
+    let is_held = |key: &&PartitionName| match (standing.places.get(*key), ends.get(*key)) {
         (Some(committed), Some(Ok(ends))) => first_unread(*ends, *committed) == open[*key],
         _ => false,
     };
@@ -181,13 +181,14 @@ fn of_queues(queues: Queues, fits: impl Fn(&str) -> bool) -> Value {
     queues.retain(|((topic, number), _)| fits(&format!("{} {number}", topic.as_str())));
     answer["protocol"] = SHARE.into();
     answer["omitted"] = cut(&mut queues, WEB_UI_ROWS_MAX).into();
-    let rows = queues.into_iter().map(|((topic, partition), Queue { start, state, .. })| {
-        let mut row = counts(state);
-        row["topic"] = topic.as_str().into();
-        row["partition"] = partition.into();
-        row["committed"] = start.into();
-        row
-    });
+    let rows =
+        queues.into_iter().map(|((topic, partition), DescribedQueue { start, state, .. })| {
+            let mut row = counts(state);
+            row["topic"] = topic.as_str().into();
+            row["partition"] = partition.into();
+            row["committed"] = start.into();
+            row
+        });
     answer["rows"] = rows.collect();
     answer
 }
@@ -204,7 +205,7 @@ fn counts(state: Option<QueueState>) -> Value {
 }
 
 /// The names of the topics of these partitions.
-fn names_of<'a>(partitions: impl Iterator<Item = &'a Key>) -> BTreeSet<&'a str> {
+fn names_of<'a>(partitions: impl Iterator<Item = &'a PartitionName>) -> BTreeSet<&'a str> {
     partitions.map(|(topic, _)| topic.as_str()).collect()
 }
 

@@ -8,17 +8,17 @@ use anyhow::Context;
 use serde_json::{Value, json};
 
 use super::schemas::of_topic::subjects;
-use super::seen::Seen;
+use super::seen::LazyRecord;
 use super::{Form, Problem, Result, Visitor};
 use crate::page::limits::{WEB_UI_PREVIEW_BYTES, WEB_UI_WORK_TIME};
 use hutong_client::cluster::topic;
 use hutong_client::group::reset::topic_names;
 use hutong_client::queue::describe::{Queues, queues_and_letters};
 use hutong_client::queue::job_words::{next_try, state_name};
-use hutong_client::queue::jobs::{Choice, jobs};
+use hutong_client::queue::jobs::{JobChoice, jobs};
 use hutong_client::queue::letters::{Page, unsent};
 use hutong_client::queue::resend::{LetterPosition, Resender, Which};
-use hutong_client::records::leaders::Leaders;
+use hutong_client::records::leaders::PartitionLeaders;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_client::settings::{self, Of, describe};
 use hutong_protocol::kafka::job_fields::LetterTopics;
@@ -50,11 +50,11 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     }
     let topics = visitor.topics(Some(&topic_names(queues.keys())))?;
     let (group, until) = (form.text("group"), Instant::now() + WEB_UI_WORK_TIME);
-    let choice = Choice { group, from: form.optional("from")?, count: ROWS_MAX, until };
+    let choice = JobChoice { group, from: form.optional("from")?, count: ROWS_MAX, until };
     let subjects = subjects(visitor, &topic_names(queues.keys()))?;
     let decoder = visitor.schemas.decoder(subjects);
     let jobs = jobs(&mut visitor.cluster, choice, &queues, &topics, |record| {
-        Seen::new(record, &decoder).shown(WEB_UI_PREVIEW_BYTES)
+        LazyRecord::new(record, &decoder).shown(WEB_UI_PREVIEW_BYTES)
     })?;
     let rows = jobs.first.iter().map(|job| {
         json!({
@@ -117,7 +117,7 @@ pub fn letters(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (page, decoder) =
         (Page { group, from, count: ROWS_MAX, until }, visitor.schemas.decoder(subjects));
     let unsent = unsent(&mut visitor.cluster, &page, &told, &topics, |record| {
-        Seen::new(record, &decoder).shown(WEB_UI_PREVIEW_BYTES)
+        LazyRecord::new(record, &decoder).shown(WEB_UI_PREVIEW_BYTES)
     })?;
     let rows = unsent.first.iter().map(|letter| {
         json!({
@@ -184,7 +184,8 @@ pub fn resend(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let confirmed: Vec<Confirmed> = serde_json::from_str(form.text("letters"))
         .map_err(|_| Problem::Bad("the request names no letters: reload the page".into()))?;
     for Confirmed { name, id, .. } in &confirmed {
-        let now = Leaders::find(&mut visitor.cluster, name, false)?.and_then(|found| found.id);
+        let now =
+            PartitionLeaders::find(&mut visitor.cluster, name, false)?.and_then(|found| found.id);
         if now.is_none_or(|now| now.to_string() != *id) {
             let why = format!("topic {name} was deleted meanwhile: look at the letters again");
             return Err(Problem::Bad(why));

@@ -7,11 +7,11 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use super::groups::Survey;
+use super::groups::GroupsAndTopics;
 use super::records::{AS_CONSUMER, read};
 use super::{Form, Result, Visitor};
 use crate::page::limits::{WEB_UI_LAGGING_MAX, WEB_UI_WORK_TIME};
-use hutong_client::cluster::Key;
+use hutong_client::cluster::PartitionName;
 use hutong_client::group::standing::lag;
 use hutong_client::rights;
 use hutong_client::topic::metadata::name;
@@ -22,7 +22,7 @@ use hutong_protocol::security::acl::Operation;
 /// A partition in which a consumer group has lag, or no committed offset.
 struct Lagging<'a> {
     group: &'a str,
-    key: &'a Key,
+    key: &'a PartitionName,
     committed: Option<i64>,
     /// `None` if the group has no committed offset.
     lag: Option<i64>,
@@ -32,8 +32,8 @@ struct Lagging<'a> {
 /// Lists the running consumer groups, with the partitions in which they have lag or no commit. In
 /// each row, `open` is the offset at which the oldest open transaction begins.
 pub fn list(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
-    let Survey { groups, topics, ends, .. } =
-        Survey::ask(visitor, |group| group.group_state.as_str() != "Empty")?;
+    let GroupsAndTopics { groups, topics, ends, .. } =
+        GroupsAndTopics::ask(visitor, |group| group.group_state.as_str() != "Empty")?;
     let mut lagging = Vec::new();
     for group in &groups {
         // A consumer group keeps its offsets in topics that it has stopped reading, so only

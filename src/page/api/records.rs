@@ -10,8 +10,8 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::{Value, json};
 
 use super::schemas::of_topic::subjects;
-use super::seen::{Seen, opened};
-use super::wanted::Wanted;
+use super::seen::{LazyRecord, opened};
+use super::wanted::SearchFilter;
 use super::{Form, Problem, Result, Visitor, lacks};
 use crate::page::limits::{
     WEB_UI_DECOMPRESSED_BYTES_MAX, WEB_UI_FETCH_BYTES_FIRST, WEB_UI_FETCH_BYTES_MAX,
@@ -114,9 +114,9 @@ fn committed_only(form: &Form) -> bool {
 }
 
 /// Runs one step of a search. For each of the `ranges`, it returns the first `limit` records that
-/// match [`Wanted`], or the last ones if `keep` is `last`, and the offset up to which it has read.
-/// Ranges for which the step had no time are left out. A range that has failed has a `problem`, and
-/// `isFinal` if another try would fail too.
+/// match [`SearchFilter`], or the last ones if `keep` is `last`, and the offset up to which it has
+/// read. Ranges for which the step had no time are left out. A range that has failed has a
+/// `problem`, and `isFinal` if another try would fail too.
 pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let ranges = serde_json::from_str::<Vec<(i32, i64, i64)>>(form.text("ranges")).ok();
     let limit: usize = form.number("limit")?;
@@ -130,7 +130,7 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
              records"
         ))
     })?;
-    let (wanted, keeps_last) = (Wanted::new(form)?, form.text("keep") == "last");
+    let (wanted, keeps_last) = (SearchFilter::new(form)?, form.text("keep") == "last");
     let topic = topic_of(visitor, form)?;
     let (until, mut parts) = (Instant::now() + WEB_UI_WORK_TIME, Vec::new());
     let subjects = subjects(visitor, &[form.text("topic")])?;
@@ -140,7 +140,7 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         let (mut found, mut undecoded, mut reached) = (VecDeque::new(), false, from);
         let next = read(cluster, &topic, partition, from..to, options, until, |record| {
             reached = record.offset + 1;
-            let seen = Seen::new(record, &decoder);
+            let seen = LazyRecord::new(record, &decoder);
             if wanted.is_in(&seen) {
                 if found.len() == limit {
                     found.pop_front();

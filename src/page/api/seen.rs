@@ -14,11 +14,11 @@ use crate::page::limits::{
 use crate::page::schemas::Decoder;
 use crate::schemas::{Decoded, Json, field_of, name_in_words};
 use hutong_client::records::Record;
-use hutong_schema::wire::Part;
+use hutong_schema::wire::RecordPart;
 
 /// The beginning of a key, a value or a header.
 #[derive(Serialize)]
-struct Field {
+struct FieldPreview {
     base64: String,
     /// The size of the whole field in bytes, of which `base64` may only have the start.
     size: usize,
@@ -27,48 +27,48 @@ struct Field {
     schema: Option<Value>,
 }
 
-impl Field {
-    fn new(bytes: &[u8], max: usize) -> Field {
+impl FieldPreview {
+    fn new(bytes: &[u8], max: usize) -> FieldPreview {
         let base64 = BASE64_STANDARD.encode(&bytes[..max.min(bytes.len())]);
-        Field { base64, size: bytes.len(), schema: None }
+        FieldPreview { base64, size: bytes.len(), schema: None }
     }
 
-    fn decoded(bytes: &[u8], decoded: Option<&Decoded>, max: usize) -> Field {
+    fn decoded(bytes: &[u8], decoded: Option<&Decoded>, max: usize) -> FieldPreview {
         let schema = decoded.map(|Decoded { name, json }| match json {
             Ok(Json { format, text }) => {
                 let (id, format) = (name_in_words(*name), format.words());
-                json!({ "id": id, "format": format, "json": Field::new(text, max) })
+                json!({ "id": id, "format": format, "json": FieldPreview::new(text, max) })
             }
             Err(why) => json!({ "id": name_in_words(*name), "problem": why.to_string() }),
         });
-        Field { schema, ..Field::new(bytes, max) }
+        FieldPreview { schema, ..FieldPreview::new(bytes, max) }
     }
 }
 
 /// A record whose key and value are decoded when they are needed.
-pub struct Seen<'a> {
+pub struct LazyRecord<'a> {
     pub record: &'a Record<'a>,
     decoder: Option<&'a Decoder<'a>>,
     decoded: [OnceCell<Option<Decoded>>; 2],
 }
 
-impl<'a> Seen<'a> {
+impl<'a> LazyRecord<'a> {
     /// Wraps a record. Its key and value are only decoded when they are first needed.
-    pub fn new(record: &'a Record<'a>, decoder: &'a Decoder<'a>) -> Seen<'a> {
-        Seen { record, decoder: Some(decoder), decoded: Default::default() }
+    pub fn new(record: &'a Record<'a>, decoder: &'a Decoder<'a>) -> LazyRecord<'a> {
+        LazyRecord { record, decoder: Some(decoder), decoded: Default::default() }
     }
 
     /// The key or the value as the record has it.
-    pub fn bytes(&self, part: Part) -> Option<&[u8]> {
+    pub fn bytes(&self, part: RecordPart) -> Option<&[u8]> {
         field_of(self.record, part)
     }
 
     /// The key or the value as JSON, if a schema decodes it.
-    pub fn json(&self, part: Part) -> Option<&[u8]> {
+    pub fn json(&self, part: RecordPart) -> Option<&[u8]> {
         Some(&self.decoded(part)?.json.as_ref().ok()?.text)
     }
 
-    fn decoded(&self, part: Part) -> Option<&Decoded> {
+    fn decoded(&self, part: RecordPart) -> Option<&Decoded> {
         let decode = || self.decoder?.decode(part, self.record);
         self.decoded[part as usize].get_or_init(decode).as_ref()
     }
@@ -81,7 +81,7 @@ impl<'a> Seen<'a> {
     /// Whether the key or the value names a schema, but couldn't be decoded with it. A field of
     /// eight bytes is ignored, since it is more likely a binary number.
     pub fn is_undecoded(&self) -> bool {
-        Part::BOTH.into_iter().any(|part| {
+        RecordPart::BOTH.into_iter().any(|part| {
             matches!(self.decoded[part as usize].get(), Some(Some(Decoded { json: Err(_), .. })))
                 && self.bytes(part).is_some_and(|bytes| bytes.len() != size_of::<i64>())
         })
@@ -89,8 +89,8 @@ impl<'a> Seen<'a> {
 
     /// The record without its headers, and with `max` bytes of each field.
     pub fn shown(&self, max: usize) -> Value {
-        let field = |part| Some(Field::decoded(self.bytes(part)?, self.decoded(part), max));
-        let (record, [key, value]) = (self.record, Part::BOTH.map(field));
+        let field = |part| Some(FieldPreview::decoded(self.bytes(part)?, self.decoded(part), max));
+        let (record, [key, value]) = (self.record, RecordPart::BOTH.map(field));
         json!({ "offset": record.offset, "time": record.timestamp, "key": key, "value": value })
     }
 }
@@ -106,9 +106,9 @@ pub fn opened(record: &Record<'_>, decoder: Option<&Decoder<'_>>, is_whole: bool
         ));
     }
     let most = |usual| if is_whole { usize::MAX } else { usual };
-    let field = |bytes| Field::new(bytes, most(WEB_UI_PREVIEW_BYTES));
+    let field = |bytes| FieldPreview::new(bytes, most(WEB_UI_PREVIEW_BYTES));
     let headers = record.headers.map(|(name, value)| json!([field(name), value.map(field)]));
-    let seen = Seen { record, decoder, decoded: Default::default() };
+    let seen = LazyRecord { record, decoder, decoded: Default::default() };
     let mut shown = seen.shown(most(WEB_UI_FIELD_BYTES_MAX));
     shown["headers"] = headers.take(WEB_UI_HEADERS_MAX).collect();
     shown["headerCount"] = count.into();

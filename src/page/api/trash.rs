@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{Form, Problem, Result, Visitor, cut};
 use crate::page::limits::WEB_UI_ROWS_MAX;
 use hutong_client::topic::trash::{
-    self, Outcome, Replace, Wanted, measure, parse_id, records_of, shown_id, trash,
+    self, Replace, TopicToUndelete, UndeleteOutcome, measure, parse_id, records_of, shown_id, trash,
 };
 
 /// The deleted topics that fit the filter, the newest deletion first. A sum is null if the leader
@@ -37,7 +37,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 /// topic once the visitor has been told of that one, and then of its readers.
 pub fn undelete(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (cluster, name) = (&mut visitor.cluster, form.text("topic"));
-    let wanted = Wanted { id: parse_id(form.text("id")).map_err(Problem::Bad)?, name };
+    let wanted = TopicToUndelete { id: parse_id(form.text("id")).map_err(Problem::Bad)?, name };
     let replace = match [form.text("accepted"), form.text("insisted")] {
         ["", _] => Replace::Never,
         [_, ""] => Replace::IfUnread,
@@ -45,12 +45,12 @@ pub fn undelete(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     };
     let mut outcomes = trash::undelete(cluster, &[wanted], replace)?;
     match outcomes.pop().context("the answer names no topic")?? {
-        Outcome::Back { replaced } => Ok(json!({ "replaced": replaced })),
-        Outcome::NameInUse(readers) => Err(Problem::Unconfirmed(format!(
+        UndeleteOutcome::Back { replaced } => Ok(json!({ "replaced": replaced })),
+        UndeleteOutcome::NameInUse(readers) => Err(Problem::Unconfirmed(format!(
             "the new topic {name} {readers}: stop its consumers, since they could skip records of \
              the old one, and begin again"
         ))),
-        Outcome::NameTaken => {
+        UndeleteOutcome::NameTaken => {
             let records = records_of(cluster, name).map(|count| format!(", with {count} records"));
             Err(Problem::Unconfirmed(format!(
                 "a new topic has the name {name}{}: choose another name, or replace that topic, \

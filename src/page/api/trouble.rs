@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Form, Result, Visitor};
 use hutong_client::connection::Connection;
 use hutong_client::quorum::{self, Group, Quorums, node_of};
-use hutong_client::topic::moves::{Partition, Place, places_at};
+use hutong_client::topic::moves::{MovedPartition, PartitionPlace, places_at};
 use hutong_node::metrics::node_stats::ShardStats;
 
 /// How many of the topics that take no records are named.
@@ -20,7 +20,7 @@ struct Journals {
     leaderless: BTreeSet<i32>,
     /// The places of the partitions that the visitor may see. They are only requested if a group
     /// has no leader.
-    places: Option<BTreeMap<Partition, Place>>,
+    places: Option<BTreeMap<MovedPartition, PartitionPlace>>,
 }
 
 /// Reports the nodes that are down, have a full disk or have problems with tiered storage, the
@@ -59,7 +59,7 @@ pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
 }
 
 /// The first topics with partitions in these groups, each with the number of those partitions.
-fn stopped(places: &BTreeMap<Partition, Place>, groups: &BTreeSet<i32>) -> Value {
+fn stopped(places: &BTreeMap<MovedPartition, PartitionPlace>, groups: &BTreeSet<i32>) -> Value {
     let mut topics = BTreeMap::<&str, usize>::new();
     for ((topic, _), place) in places {
         if groups.contains(&(place.group.0 as i32)) {
@@ -122,12 +122,12 @@ fn journals(visitor: &mut Visitor<'_>, down: &[i32]) -> Result<Journals> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hutong_client::quorum::{Led, Replica};
+    use hutong_client::quorum::{Led, QuorumReplica};
     use hutong_protocol::kafka::replica_lag::ReplicaLag;
 
     #[test]
     fn only_nodes_that_are_catching_up_are_listed_as_behind() {
-        let replica = |broker, votes, bytes, catch_up_per_second| Replica {
+        let replica = |broker, votes, bytes, catch_up_per_second| QuorumReplica {
             node: node_of(broker),
             broker,
             votes,

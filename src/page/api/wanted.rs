@@ -7,10 +7,10 @@ use memchr::memchr;
 use memchr::memmem::Finder;
 
 use super::as_shown::{as_json, as_text, unchanged_words};
-use super::seen::Seen;
+use super::seen::LazyRecord;
 use super::{Form, Problem, Result};
 use crate::page::limits::WEB_UI_PATTERN_BYTES_MAX;
-use hutong_schema::wire::Part;
+use hutong_schema::wire::RecordPart;
 
 /// How many layers of JSON escapes a search removes. JSON is often a string within other JSON,
 /// which escapes its escapes.
@@ -23,11 +23,11 @@ const WORDS_MAX: usize = 4;
 struct Pattern {
     bytes: Finder<'static>,
     /// `None` if formatting a field can't make it match.
-    copied: Option<Copied>,
+    copied: Option<CopiedText>,
 }
 
 /// A text that may have been copied from a record as the web UI shows it.
-struct Copied {
+struct CopiedText {
     text: String,
     /// The longest of its words.
     words: Vec<Finder<'static>>,
@@ -41,7 +41,7 @@ impl Pattern {
         words.sort_by_key(|word| Reverse(word.len()));
         let words = words.into_iter().take(WORDS_MAX).map(|word| Finder::new(word).into_owned());
         let words = words.collect();
-        let copied = may_differ.then_some(Copied { text, words });
+        let copied = may_differ.then_some(CopiedText { text, words });
         Pattern { bytes: Finder::new(bytes).into_owned(), copied }
     }
 
@@ -57,7 +57,7 @@ impl Pattern {
 
     /// Whether the field `fits` the text in one of the forms in which the web UI shows it.
     fn fits_as_shown(&self, field: &[u8], fits: impl Fn(&str, &str) -> bool) -> bool {
-        let Some(Copied { text, words }) = &self.copied else { return false };
+        let Some(CopiedText { text, words }) = &self.copied else { return false };
         words.iter().all(|word| word.find(field).is_some()) && {
             let shown = as_text(field);
             fits(&shown, text) || as_json(&shown).is_some_and(|json| fits(&json, text))
@@ -66,7 +66,7 @@ impl Pattern {
 }
 
 /// The conditions of a search. A record matches if it meets all that are given.
-pub struct Wanted {
+pub struct SearchFilter {
     /// The record's timestamp must be at least this, in milliseconds since 1970.
     time: Option<i64>,
     /// The record's timestamp must be less than this, in milliseconds since 1970.
@@ -81,22 +81,22 @@ pub struct Wanted {
     header: Option<Pattern>,
 }
 
-impl Wanted {
+impl SearchFilter {
     /// The fields `key`, `value` and `header` spell their bytes in hex. With `binary`, the key is
     /// no text. With `exact`, it is the whole key.
-    pub fn new(form: &Form) -> Result<Wanted> {
+    pub fn new(form: &Form) -> Result<SearchFilter> {
         let is_set = |field| !form.text(field).is_empty();
         let key = pattern(form.text("key"), !is_set("binary"))?;
         let [value, header] = ["value", "header"].map(|field| pattern(form.text(field), true));
         let (time, until) = (form.optional("time")?, form.optional("until")?);
         let number = form.optional("number")?;
         let is_key_exact = is_set("exact");
-        Ok(Wanted { time, until, key, is_key_exact, number, value: value?, header: header? })
+        Ok(SearchFilter { time, until, key, is_key_exact, number, value: value?, header: header? })
     }
 
     /// Whether a record meets all conditions. A text is searched both in the raw key or value, and
     /// in the JSON that a schema decodes it to.
-    pub fn is_in(&self, seen: &Seen<'_>) -> bool {
+    pub fn is_in(&self, seen: &LazyRecord<'_>) -> bool {
         let record = seen.record;
         let has = |pattern: &Pattern, part| {
             let is_in = |field| pattern.is_in(field);
@@ -104,7 +104,7 @@ impl Wanted {
         };
         let has_key = |pattern: &Pattern| match self.is_key_exact {
             true => is_key(seen, pattern),
-            false => has(pattern, Part::Key),
+            false => has(pattern, RecordPart::Key),
         };
         let has_header = |pattern: &Pattern| {
             let mut headers = record.headers;
@@ -115,19 +115,19 @@ impl Wanted {
             && self.number.is_none_or(|number| record.key.is_some_and(|key| is_number(key, number)))
             && self.header.as_ref().is_none_or(has_header)
             && self.key.as_ref().is_none_or(has_key)
-            && self.value.as_ref().is_none_or(|pattern| has(pattern, Part::Value))
+            && self.value.as_ref().is_none_or(|pattern| has(pattern, RecordPart::Value))
     }
 }
 
 /// Whether the pattern is the whole key, the JSON that a schema decodes it to, or the text of that
 /// JSON's string.
-fn is_key(seen: &Seen<'_>, pattern: &Pattern) -> bool {
+fn is_key(seen: &LazyRecord<'_>, pattern: &Pattern) -> bool {
     let is_decoded = |json: &[u8]| {
         let is_text = |text: String| text.as_bytes() == pattern.bytes.needle();
         pattern.is_all_of(json) || serde_json::from_slice(json).is_ok_and(is_text)
     };
-    seen.bytes(Part::Key).is_some_and(|key| pattern.is_all_of(key))
-        || seen.json(Part::Key).is_some_and(is_decoded)
+    seen.bytes(RecordPart::Key).is_some_and(|key| pattern.is_all_of(key))
+        || seen.json(RecordPart::Key).is_some_and(is_decoded)
 }
 
 /// Whether a field has the text as it is, or with the escapes of JSON.

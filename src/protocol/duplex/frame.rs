@@ -15,7 +15,7 @@ const ANSWER: u32 = Serial::COUNT;
 
 /// Whether a frame is a request or an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum FrameKind {
     /// A request, which its sender has numbered.
     Request,
     /// An answer, which has the number of the request that it answers.
@@ -26,7 +26,7 @@ pub enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frame<'a> {
     /// Whether the frame is a request or an answer.
-    pub kind: Kind,
+    pub kind: FrameKind,
     /// The number of the request.
     pub serial: Serial,
     /// The content of the frame.
@@ -60,11 +60,11 @@ pub struct Frames<'a> {
 ///
 /// # Panics
 /// If the length of the payload doesn't fit a u32.
-pub fn head(kind: Kind, serial: Serial, payload_bytes: usize) -> [u8; HEAD_BYTES] {
+pub fn head(kind: FrameKind, serial: Serial, payload_bytes: usize) -> [u8; HEAD_BYTES] {
     let length = u32::try_from(SERIAL_BYTES + payload_bytes).expect("a payload is below 4 GiB");
     let serial = match kind {
-        Kind::Request => serial.number(),
-        Kind::Answer => serial.number() | ANSWER,
+        FrameKind::Request => serial.number(),
+        FrameKind::Answer => serial.number() | ANSWER,
     };
     // The length comes first, so it is the high half. This needs only one store.
     (u64::from(length) << 32 | u64::from(serial)).to_be_bytes()
@@ -74,7 +74,7 @@ pub fn head(kind: Kind, serial: Serial, payload_bytes: usize) -> [u8; HEAD_BYTES
 ///
 /// # Panics
 /// If the length of the payload doesn't fit a u32.
-pub fn put(out: &mut Vec<u8>, kind: Kind, serial: Serial, payload: &[u8]) {
+pub fn put(out: &mut Vec<u8>, kind: FrameKind, serial: Serial, payload: &[u8]) {
     out.extend_from_slice(&head(kind, serial, payload.len()));
     out.extend_from_slice(payload);
 }
@@ -109,7 +109,7 @@ impl<'a> Frames<'a> {
         };
         self.rest = rest;
         let serial = u32::from_be_bytes(*serial);
-        let kind = if serial & ANSWER == 0 { Kind::Request } else { Kind::Answer };
+        let kind = if serial & ANSWER == 0 { FrameKind::Request } else { FrameKind::Answer };
         Ok(Some(Frame { kind, serial: Serial::new(serial), payload }))
     }
 

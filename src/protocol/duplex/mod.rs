@@ -34,7 +34,7 @@ mod frame;
 mod outstanding;
 mod serial;
 
-pub use frame::{Frame, FrameError, Frames, HEAD_BYTES, Kind, head, put};
+pub use frame::{Frame, FrameError, FrameKind, Frames, HEAD_BYTES, head, put};
 pub use outstanding::Outstanding;
 pub use serial::{Incoming, Serial, SerialError};
 

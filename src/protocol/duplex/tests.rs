@@ -9,10 +9,10 @@ use super::*;
 const PAYLOAD_BYTES_MAX: usize = 64;
 
 /// A frame that owns its payload.
-type Said = (Kind, Serial, Vec<u8>);
+type Said = (FrameKind, Serial, Vec<u8>);
 
 fn frames() -> impl Strategy<Value = Vec<Said>> {
-    let kind = prop_oneof![Just(Kind::Request), Just(Kind::Answer)];
+    let kind = prop_oneof![Just(FrameKind::Request), Just(FrameKind::Answer)];
     let serial = any::<u32>().prop_map(Serial::new);
     vec((kind, serial, vec(any::<u8>(), 0..=PAYLOAD_BYTES_MAX)), 0..20)
 }
@@ -38,15 +38,15 @@ fn cut_all(bytes: &[u8]) -> Result<(Vec<Said>, &[u8]), FrameError> {
 #[test]
 fn a_frame_is_drawn_right() {
     let mut out = Vec::new();
-    put(&mut out, Kind::Request, Serial::new(7), b"hi");
-    put(&mut out, Kind::Answer, Serial::new(0x0102_0304), b"");
+    put(&mut out, FrameKind::Request, Serial::new(7), b"hi");
+    put(&mut out, FrameKind::Answer, Serial::new(0x0102_0304), b"");
     assert_eq!(out, [0, 0, 0, 6, 0, 0, 0, 7, b'h', b'i', 0, 0, 0, 4, 0x81, 2, 3, 4]);
-    assert_eq!(head(Kind::Request, Serial::new(7), 2), out[..HEAD_BYTES]);
+    assert_eq!(head(FrameKind::Request, Serial::new(7), 2), out[..HEAD_BYTES]);
 }
 
 #[test]
 fn a_payload_is_not_copied() {
-    let bytes = bytes_of(&[(Kind::Request, Serial::new(1), vec![5; 9])]);
+    let bytes = bytes_of(&[(FrameKind::Request, Serial::new(1), vec![5; 9])]);
     let frame = Frames::new(&bytes, 9).cut().unwrap().unwrap();
     assert_eq!(frame.payload.as_ptr_range(), bytes[HEAD_BYTES..].as_ptr_range());
 }
@@ -67,7 +67,7 @@ fn a_bad_length_is_told_before_anything_behind_it_is_there() {
 
 #[test]
 fn frames_before_a_bad_length_can_be_cut() {
-    let mut bytes = bytes_of(&[(Kind::Request, Serial::new(0), vec![1])]);
+    let mut bytes = bytes_of(&[(FrameKind::Request, Serial::new(0), vec![1])]);
     bytes.extend([0; 4]);
     let mut frames = Frames::new(&bytes, PAYLOAD_BYTES_MAX);
     assert!(frames.cut().unwrap().is_some());

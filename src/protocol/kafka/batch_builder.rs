@@ -10,7 +10,7 @@ use super::varint::put_signed;
 
 /// The producer of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Producer {
+pub struct BatchProducer {
     /// The producer id, or -1.
     pub id: i64,
     /// The producer's epoch, or -1.
@@ -19,9 +19,9 @@ pub struct Producer {
     pub base_sequence: i32,
 }
 
-impl Producer {
+impl BatchProducer {
     /// A producer that is not idempotent.
-    pub const NONE: Producer = Producer { id: -1, epoch: -1, base_sequence: -1 };
+    pub const NONE: BatchProducer = BatchProducer { id: -1, epoch: -1, base_sequence: -1 };
 }
 
 /// A record for a new batch.
@@ -43,7 +43,7 @@ pub type NewHeader = (Vec<u8>, Option<Vec<u8>>);
 pub fn build_batch(
     records: &[(Option<&[u8]>, &[u8])],
     base_timestamp: i64,
-    producer: Producer,
+    producer: BatchProducer,
 ) -> Vec<u8> {
     let records = records.iter().map(|&(key, value)| NewRecord {
         key,
@@ -57,7 +57,7 @@ pub fn build_batch(
 pub fn build_timed_batch(
     records: &[NewRecord<'_>],
     base_timestamp: i64,
-    producer: Producer,
+    producer: BatchProducer,
 ) -> Vec<u8> {
     build(records.iter().map(|record| (*record, &[][..])), base_timestamp, producer)
 }
@@ -66,7 +66,7 @@ pub fn build_timed_batch(
 pub fn build_full_batch<'a>(
     records: impl Iterator<Item = (NewRecord<'a>, &'a [NewHeader])>,
     base_timestamp: i64,
-    producer: Producer,
+    producer: BatchProducer,
     codec: u8,
 ) -> io::Result<Vec<u8>> {
     let plain = build(records, base_timestamp, producer);
@@ -82,7 +82,7 @@ pub fn build_full_batch<'a>(
 fn build<'a>(
     records: impl Iterator<Item = (NewRecord<'a>, &'a [NewHeader])>,
     base_timestamp: i64,
-    producer: Producer,
+    producer: BatchProducer,
 ) -> Vec<u8> {
     let mut batch = vec![0; BATCH_HEADER_BYTES];
     let mut record_bytes = Vec::new();

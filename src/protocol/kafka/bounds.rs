@@ -17,7 +17,7 @@
 use std::ops::Range;
 
 use super::decode_error::DecodeError;
-use super::request_schemas::{self, Field, Kind, Struct};
+use super::request_schemas::{self, FieldKind, Struct, VersionedField};
 use super::wire::{KafkaFields, put_string};
 use crate::limits::{
     FETCHED_PARTITION_BYTES, GROUP_FRAME_BYTES_MAX, PARTITIONS_FRAME_BYTES_MAX,
@@ -85,7 +85,7 @@ pub fn walk(api_key: i16, version: i16, body: &[u8]) -> Result<usize, DecodeErro
     if body.len() > body_bytes_max(api_key) {
         return Err(DecodeError::Bounds("the request is longer than its kind may be"));
     }
-    let mut walk = Walk::new(api_key, version, body);
+    let mut walk = BoundsWalk::new(api_key, version, body);
     walk.structure(schema)?;
     Ok(walk.reader.at())
 }
@@ -94,7 +94,8 @@ pub fn walk(api_key: i16, version: i16, body: &[u8]) -> Result<usize, DecodeErro
 /// UTF-8, which is how Kafka reads them. `None` if there are no such bytes.
 #[cold]
 pub(super) fn with_valid_strings(api_key: i16, version: i16, body: &[u8]) -> Option<Vec<u8>> {
-    let mut walk = Walk { invalid: Some(Vec::new()), ..Walk::new(api_key, version, body) };
+    let mut walk =
+        BoundsWalk { invalid: Some(Vec::new()), ..BoundsWalk::new(api_key, version, body) };
     walk.structure(request_schemas::of(api_key)?).ok()?;
     let (mut valid, mut copied) = (Vec::new(), 0);
     for (field, string) in walk.invalid.filter(|invalid| !invalid.is_empty())? {
@@ -113,7 +114,7 @@ pub(super) fn with_valid_strings(api_key: i16, version: i16, body: &[u8]) -> Opt
 /// The places of all counts and lengths of arrays in a valid body, for tests that falsify them.
 #[cfg(test)]
 pub(super) fn counts(api_key: i16, version: i16, body: &[u8]) -> Vec<usize> {
-    let mut walk = Walk::new(api_key, version, body);
+    let mut walk = BoundsWalk::new(api_key, version, body);
     walk.structure(request_schemas::of(api_key).expect("an API that is walked"))
         .expect("a valid body");
     walk.counts
@@ -122,14 +123,14 @@ pub(super) fn counts(api_key: i16, version: i16, body: &[u8]) -> Vec<usize> {
 /// Panics if this version has an array whose elements take no bytes.
 #[cfg(test)]
 pub(super) fn assert_elements_take_bytes(api_key: i16, version: i16, schema: &Struct) {
-    let walk = Walk::new(api_key, version, &[]);
+    let walk = BoundsWalk::new(api_key, version, &[]);
     for field in schema.fields {
         match field.kind {
-            Kind::Structs { element, .. } => {
+            FieldKind::Structs { element, .. } => {
                 assert!(walk.bytes_min(element) > 0, "API {api_key} v{version}");
                 assert_elements_take_bytes(api_key, version, element);
             }
-            Kind::OptionalStruct(inner) | Kind::Inline(inner) => {
+            FieldKind::OptionalStruct(inner) | FieldKind::Inline(inner) => {
                 assert_elements_take_bytes(api_key, version, inner);
             }
             _ => {}
@@ -137,7 +138,7 @@ pub(super) fn assert_elements_take_bytes(api_key: i16, version: i16, schema: &St
     }
 }
 
-struct Walk<'a> {
+struct BoundsWalk<'a> {
     reader: KafkaFields<'a>,
     version: i16,
     flexible: bool,
@@ -152,9 +153,9 @@ struct Walk<'a> {
     counts: Vec<usize>,
 }
 
-impl<'a> Walk<'a> {
-    fn new(api_key: i16, version: i16, body: &'a [u8]) -> Walk<'a> {
-        Walk {
+impl<'a> BoundsWalk<'a> {
+    fn new(api_key: i16, version: i16, body: &'a [u8]) -> BoundsWalk<'a> {
+        BoundsWalk {
             reader: KafkaFields::new(body, 0),
             version,
             flexible: super::api::is_flexible(api_key, version),
@@ -174,37 +175,37 @@ impl<'a> Walk<'a> {
         if self.flexible { self.tagged_fields(schema.tagged) } else { Ok(()) }
     }
 
-    fn field(&mut self, field: &Field) -> Result<(), DecodeError> {
+    fn field(&mut self, field: &VersionedField) -> Result<(), DecodeError> {
         if !field.is_in(self.version) {
             return Ok(());
         }
         match field.kind {
-            Kind::Fixed(bytes) => self.reader.take(bytes).map(drop),
-            Kind::String { nullable } => self.string(nullable),
-            Kind::Strings { nullable } => {
+            FieldKind::Fixed(bytes) => self.reader.take(bytes).map(drop),
+            FieldKind::String { nullable } => self.string(nullable),
+            FieldKind::Strings { nullable } => {
                 let bytes_min = if self.flexible { 1 } else { 2 };
                 let count = self.elements(nullable, bytes_min)?;
                 (0..count).try_for_each(|_| self.string(false))
             }
-            kind @ (Kind::Integers(bytes) | Kind::NullableIntegers(bytes)) => {
-                let count = self.array(matches!(kind, Kind::NullableIntegers(_)), bytes)?;
+            kind @ (FieldKind::Integers(bytes) | FieldKind::NullableIntegers(bytes)) => {
+                let count = self.array(matches!(kind, FieldKind::NullableIntegers(_)), bytes)?;
                 self.reader.take(count * bytes).map(drop)
             }
-            Kind::Bytes => {
+            FieldKind::Bytes => {
                 let count = self.array(false, 1)?;
                 self.reader.take(count).map(drop)
             }
-            Kind::Structs { element, nullable } => {
+            FieldKind::Structs { element, nullable } => {
                 let bytes_min = self.bytes_min(element);
                 let count = self.elements(nullable, bytes_min)?;
                 (0..count).try_for_each(|_| self.structure(element))
             }
-            Kind::OptionalStruct(inner) => match self.reader.i8()? {
+            FieldKind::OptionalStruct(inner) => match self.reader.i8()? {
                 -1 => Ok(()),
                 1 => self.structure(inner),
                 _ => Err(DecodeError::Malformed("a struct is neither there nor null")),
             },
-            Kind::Inline(inner) => self.structure(inner),
+            FieldKind::Inline(inner) => self.structure(inner),
         }
     }
 
@@ -248,23 +249,23 @@ impl<'a> Walk<'a> {
     /// schemas has a field that takes some bytes. A test checks that.
     fn bytes_min(&self, schema: &Struct) -> usize {
         let length = |fixed| if self.flexible { 1 } else { fixed };
-        let field_bytes_min = |field: &Field| match field.kind {
-            Kind::Fixed(bytes) => bytes,
-            Kind::String { .. } => length(2),
-            Kind::OptionalStruct(_) => 1,
-            Kind::Strings { .. }
-            | Kind::Integers(_)
-            | Kind::NullableIntegers(_)
-            | Kind::Bytes
-            | Kind::Structs { .. } => length(4),
+        let field_bytes_min = |field: &VersionedField| match field.kind {
+            FieldKind::Fixed(bytes) => bytes,
+            FieldKind::String { .. } => length(2),
+            FieldKind::OptionalStruct(_) => 1,
+            FieldKind::Strings { .. }
+            | FieldKind::Integers(_)
+            | FieldKind::NullableIntegers(_)
+            | FieldKind::Bytes
+            | FieldKind::Structs { .. } => length(4),
             // This never appears as the element of an array.
-            Kind::Inline(_) => 0,
+            FieldKind::Inline(_) => 0,
         };
         let fields = schema.fields.iter().filter(|field| field.is_in(self.version));
         fields.map(field_bytes_min).sum::<usize>() + usize::from(self.flexible)
     }
 
-    fn tagged_fields(&mut self, known: &[(u32, Field)]) -> Result<(), DecodeError> {
+    fn tagged_fields(&mut self, known: &[(u32, VersionedField)]) -> Result<(), DecodeError> {
         let count = self.reader.unsigned_varint()?;
         if count == 0 {
             return Ok(());

@@ -28,14 +28,14 @@ pub struct WantedClients {
 pub struct ClientPage {
     /// All nodes of the cluster, also those that a client of this listener is never told of.
     pub nodes: Vec<u32>,
-    pub clients: Vec<Client>,
+    pub clients: Vec<DescribedClient>,
     /// Where the next page begins, unless this is the last one.
     pub next: Option<u64>,
 }
 
 /// Who a client is. It has chosen all of this itself, except for the user and the address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Identity {
+pub struct ClientIdentity {
     pub client_id: String,
     pub user: String,
     pub address: String,
@@ -46,8 +46,8 @@ pub struct Identity {
 
 /// A client, with the topics that it has used.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Client {
-    pub identity: Identity,
+pub struct DescribedClient {
+    pub identity: ClientIdentity,
     /// How many of its connections are open. 0 for a client that has disconnected.
     pub connections: u32,
     pub writes: Vec<TopicUse>,
@@ -113,14 +113,14 @@ impl ClientPage {
         Ok(ClientPage {
             next: reader.option(Reader::u64)?,
             nodes: read_list(reader, ANY, Reader::u32)?,
-            clients: read_list(reader, ANY, Client::read)?,
+            clients: read_list(reader, ANY, DescribedClient::read)?,
         })
     }
 }
 
-impl Client {
+impl DescribedClient {
     fn put(&self, out: &mut Vec<u8>) {
-        let Identity { client_id, user, address, library, version } = &self.identity;
+        let ClientIdentity { client_id, user, address, library, version } = &self.identity;
         for text in [client_id, user, address, library, version] {
             put_text(out, text);
         }
@@ -131,9 +131,9 @@ impl Client {
         out.push(self.has_more_topics.into());
     }
 
-    fn read(reader: &mut Reader<'_>) -> Result<Client, DecodeError> {
-        Ok(Client {
-            identity: Identity {
+    fn read(reader: &mut Reader<'_>) -> Result<DescribedClient, DecodeError> {
+        Ok(DescribedClient {
+            identity: ClientIdentity {
                 client_id: read_text(reader)?,
                 user: read_text(reader)?,
                 address: read_text(reader)?,

@@ -13,7 +13,7 @@ use std::ops::Range;
 use crc_fast::{CrcAlgorithm, checksum};
 
 use super::error_code::ErrorCode;
-use super::mirror_fields::{QUEUES_PER_REQUEST, Wanted};
+use super::mirror_fields::{QUEUES_PER_REQUEST, WantedQueues};
 use crate::limits::CONSUMER_GROUP_NAME_BYTES_MAX;
 use crate::model::codec::{
     DecodeError, Reader, put_bytes, put_list, put_option, put_text, read_list,
@@ -53,7 +53,7 @@ pub fn is_bookmark(group: &str) -> bool {
 /// The queues whose unfinished jobs a client asks for.
 #[derive(Debug)]
 pub struct JobsWanted {
-    pub queues: Wanted,
+    pub queues: WantedQueues,
     /// Lists the jobs in the order of their offsets, from this one on. Without it, the jobs that
     /// were delivered come first.
     pub from: Option<i64>,
@@ -74,7 +74,7 @@ impl JobsWanted {
     pub fn decode(bytes: &[u8]) -> Result<JobsWanted, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let (ranges, from) = (reader.u16()?, reader.option(Reader::i64)?);
-        Ok(JobsWanted { queues: Wanted::decode(reader.bytes(usize::MAX)?)?, from, ranges })
+        Ok(JobsWanted { queues: WantedQueues::decode(reader.bytes(usize::MAX)?)?, from, ranges })
     }
 }
 
@@ -143,7 +143,7 @@ impl JobRange {
 
 /// What becomes of a job that its queue gives up.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum JobFate {
     /// The job gets no dead letter.
     Dropped,
     /// The job is a dead letter itself, and stays in its topic.
@@ -164,7 +164,7 @@ pub struct JobList {
     pub now: i64,
     pub deliveries_max: u32,
     pub is_paused: bool,
-    pub fate: Fate,
+    pub fate: JobFate,
     /// Why no dead letter can be written now, as the step that an operator must take.
     pub obstacle: Option<String>,
     /// How the queue sorts records. Only a client that may read them is told.
@@ -191,9 +191,9 @@ impl JobList {
         out.extend([self.end, self.now].map(i64::to_le_bytes).as_flattened());
         out.extend(self.deliveries_max.to_le_bytes());
         match &self.fate {
-            Fate::Dropped => out.push(0),
-            Fate::Stays => out.push(1),
-            Fate::Letter(topic) => {
+            JobFate::Dropped => out.push(0),
+            JobFate::Stays => out.push(1),
+            JobFate::Letter(topic) => {
                 out.push(2);
                 put_option(out, topic.as_deref(), put_text);
             }
@@ -211,9 +211,9 @@ impl JobList {
             now: reader.i64()?,
             deliveries_max: reader.u32()?,
             fate: match reader.u8()? {
-                0 => Fate::Dropped,
-                1 => Fate::Stays,
-                2 => Fate::Letter(reader.option(read_text)?),
+                0 => JobFate::Dropped,
+                1 => JobFate::Stays,
+                2 => JobFate::Letter(reader.option(read_text)?),
                 tag => return Err(DecodeError::UnknownTag { what: "fate of a job", tag }),
             },
             obstacle: reader.option(read_text)?,

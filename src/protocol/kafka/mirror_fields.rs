@@ -13,7 +13,8 @@
 //! | DescribeAcls | a list's key u64 | the response only has the list's fingerprints, each a u64 |
 //! | CreateAcls | a change of fingerprints | it makes only that change, and has one result |
 //! | AlterShareGroupOffsets | empty | it only subscribes the group to the topics |
-//! | DescribeShareGroupOffsets | [`Wanted`] | the partitions' leader answers with [`Snapshots`] |
+//! | DescribeShareGroupOffsets | [`WantedQueues`] | the partitions' leader answers with
+//! [`Snapshots`] |
 //! | ShareAcknowledge | a list of [`Import`] | it only replaces those queues |
 
 use std::collections::BTreeMap;
@@ -134,12 +135,12 @@ impl StateSnapshot {
 
 /// The queues of a share group whose state a mirror asks for.
 #[derive(Debug)]
-pub struct Wanted {
+pub struct WantedQueues {
     pub group: String,
     pub partitions: Vec<(TopicId, i32)>,
 }
 
-impl Wanted {
+impl WantedQueues {
     /// Encodes the value for its tagged field.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
@@ -149,10 +150,13 @@ impl Wanted {
     }
 
     /// Reads what `encode` wrote.
-    pub fn decode(bytes: &[u8]) -> Result<Wanted, DecodeError> {
+    pub fn decode(bytes: &[u8]) -> Result<WantedQueues, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let group = reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned();
-        Ok(Wanted { group, partitions: read_list(reader, QUEUES_PER_REQUEST, read_partition)? })
+        Ok(WantedQueues {
+            group,
+            partitions: read_list(reader, QUEUES_PER_REQUEST, read_partition)?,
+        })
     }
 }
 

@@ -15,7 +15,7 @@ const TAG: i32 = 10_000;
 
 /// Where a partition is to move, in place of a list of brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Goal {
+pub enum MoveGoal {
     /// This Raft group. The partition is pinned there, as it is by a list of brokers.
     Group(RaftGroupId),
     /// This Raft group, which a plan has chosen. The partition isn't pinned.
@@ -38,9 +38,9 @@ pub enum Listing {
 
 /// The state of a listed partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listed {
+pub enum ListedMove {
     /// The partition is moving. Only its leader tells the progress.
-    Moving { from: RaftGroupId, to: RaftGroupId, progress: Option<Progress> },
+    Moving { from: RaftGroupId, to: RaftGroupId, progress: Option<MoveProgress> },
     /// The partition's last move was cancelled.
     Cancelled(Cancellation),
     /// The partition should move.
@@ -51,7 +51,7 @@ pub enum Listed {
 
 /// How far a move is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Progress {
+pub struct MoveProgress {
     /// About how many bytes the partition has.
     pub bytes: u64,
     /// About how many of them the copy lacks.
@@ -60,15 +60,15 @@ pub struct Progress {
     pub obstacle: Option<Obstacle>,
 }
 
-impl Goal {
+impl MoveGoal {
     /// The part of a request that moves a partition there. Its list of brokers is empty, so a
     /// broker that doesn't know the field refuses it.
     pub fn for_partition(self, number: i32) -> ReassignablePartition {
         let field = match self {
-            Goal::Group(group) => [&[1][..], &group.0.to_le_bytes()].concat(),
-            Goal::Replicas(count) => [&[2][..], &count.to_le_bytes()].concat(),
-            Goal::Planned(group) => [&[3][..], &group.0.to_le_bytes()].concat(),
-            Goal::Unpinned => vec![4],
+            MoveGoal::Group(group) => [&[1][..], &group.0.to_le_bytes()].concat(),
+            MoveGoal::Replicas(count) => [&[2][..], &count.to_le_bytes()].concat(),
+            MoveGoal::Planned(group) => [&[3][..], &group.0.to_le_bytes()].concat(),
+            MoveGoal::Unpinned => vec![4],
         };
         ReassignablePartition::default()
             .with_partition_index(number)
@@ -77,13 +77,13 @@ impl Goal {
     }
 
     /// The goal that a part of a request names.
-    pub fn of(partition: &ReassignablePartition) -> Option<Goal> {
+    pub fn of(partition: &ReassignablePartition) -> Option<MoveGoal> {
         let mut reader = Reader::new(partition.unknown_tagged_fields.get(&TAG)?);
         match reader.u8().ok()? {
-            1 => Some(Goal::Group(RaftGroupId(reader.u32().ok()?))),
-            2 => Some(Goal::Replicas(reader.i16().ok()?)),
-            3 => Some(Goal::Planned(RaftGroupId(reader.u32().ok()?))),
-            4 => Some(Goal::Unpinned),
+            1 => Some(MoveGoal::Group(RaftGroupId(reader.u32().ok()?))),
+            2 => Some(MoveGoal::Replicas(reader.i16().ok()?)),
+            3 => Some(MoveGoal::Planned(RaftGroupId(reader.u32().ok()?))),
+            4 => Some(MoveGoal::Unpinned),
             _ => None,
         }
     }
@@ -106,21 +106,21 @@ impl Listing {
     }
 }
 
-impl Listed {
+impl ListedMove {
     /// The state in one word, and the reason for it.
     pub fn in_words(&self) -> (&'static str, Option<String>) {
         match self {
-            Listed::Moving { progress: None, .. } => {
+            ListedMove::Moving { progress: None, .. } => {
                 let why = "its leader hasn't reported on it: see 'hutong cluster status'";
                 ("unknown", Some(why.to_owned()))
             }
-            Listed::Moving { progress: Some(progress), .. } => match progress.obstacle {
+            ListedMove::Moving { progress: Some(progress), .. } => match progress.obstacle {
                 Some(obstacle) => ("waits", Some(obstacle.to_string())),
                 None => ("moving", None),
             },
-            Listed::Cancelled(why) => ("cancelled", Some(why.to_string())),
-            Listed::Proposed { motive, .. } => ("proposed", Some(motive.to_string())),
-            Listed::Stays(why) => ("stays", Some(why.to_string())),
+            ListedMove::Cancelled(why) => ("cancelled", Some(why.to_string())),
+            ListedMove::Proposed { motive, .. } => ("proposed", Some(motive.to_string())),
+            ListedMove::Stays(why) => ("stays", Some(why.to_string())),
         }
     }
 
@@ -130,17 +130,21 @@ impl Listed {
             [&[kind][..], &from.0.to_le_bytes(), &to.0.to_le_bytes()].concat()
         };
         let field = match self {
-            Listed::Moving { from, to, progress } => {
+            ListedMove::Moving { from, to, progress } => {
                 let mut out = between(1, from, to);
-                put_option(&mut out, progress, |out, Progress { bytes, bytes_left, obstacle }| {
-                    out.extend([bytes, bytes_left].map(u64::to_le_bytes).as_flattened());
-                    put_option(out, obstacle, |out, obstacle| out.push(obstacle as u8));
-                });
+                put_option(
+                    &mut out,
+                    progress,
+                    |out, MoveProgress { bytes, bytes_left, obstacle }| {
+                        out.extend([bytes, bytes_left].map(u64::to_le_bytes).as_flattened());
+                        put_option(out, obstacle, |out, obstacle| out.push(obstacle as u8));
+                    },
+                );
                 out
             }
-            Listed::Cancelled(why) => vec![2, why as u8],
-            Listed::Stays(why) => vec![4, why as u8],
-            Listed::Proposed { from, to, motive } => {
+            ListedMove::Cancelled(why) => vec![2, why as u8],
+            ListedMove::Stays(why) => vec![4, why as u8],
+            ListedMove::Proposed { from, to, motive } => {
                 [between(3, from, to), vec![motive as u8]].concat()
             }
         };
@@ -148,29 +152,29 @@ impl Listed {
     }
 
     /// The state of a listed partition, if its broker has told it.
-    pub fn of(partition: &OngoingPartitionReassignment) -> Option<Listed> {
-        Listed::decode(&mut Reader::new(partition.unknown_tagged_fields.get(&TAG)?)).ok()
+    pub fn of(partition: &OngoingPartitionReassignment) -> Option<ListedMove> {
+        ListedMove::decode(&mut Reader::new(partition.unknown_tagged_fields.get(&TAG)?)).ok()
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<Listed, DecodeError> {
+    fn decode(reader: &mut Reader<'_>) -> Result<ListedMove, DecodeError> {
         let group = |reader: &mut Reader<'_>| reader.u32().map(RaftGroupId);
         let progress = |reader: &mut Reader<'_>| {
             let (bytes, bytes_left) = (reader.u64()?, reader.u64()?);
-            Ok(Progress { bytes, bytes_left, obstacle: reader.option(Obstacle::decode)? })
+            Ok(MoveProgress { bytes, bytes_left, obstacle: reader.option(Obstacle::decode)? })
         };
         Ok(match reader.u8()? {
-            1 => Listed::Moving {
+            1 => ListedMove::Moving {
                 from: group(reader)?,
                 to: group(reader)?,
                 progress: reader.option(progress)?,
             },
-            2 => Listed::Cancelled(Cancellation::decode(reader)?),
-            3 => Listed::Proposed {
+            2 => ListedMove::Cancelled(Cancellation::decode(reader)?),
+            3 => ListedMove::Proposed {
                 from: group(reader)?,
                 to: group(reader)?,
                 motive: Motive::decode(reader)?,
             },
-            4 => Listed::Stays(Stay::decode(reader)?),
+            4 => ListedMove::Stays(Stay::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "state of a move", tag }),
         })
     }

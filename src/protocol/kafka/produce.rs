@@ -131,7 +131,7 @@ impl<'a> ProduceRequest<'a> {
             topics_left: self.topic_count,
             partitions_left: 0,
             topic: &[],
-            state: State::BetweenTopics,
+            state: ParsePosition::BetweenTopics,
         }
     }
 
@@ -166,11 +166,11 @@ pub struct ProducePartitions<'a> {
     topics_left: usize,
     partitions_left: usize,
     topic: &'a [u8],
-    state: State,
+    state: ParsePosition,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum ParsePosition {
     BetweenTopics,
     InTopic,
     Done,
@@ -181,12 +181,12 @@ impl<'a> Iterator for ProducePartitions<'a> {
 
     #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
-        if self.state == State::Done {
+        if self.state == ParsePosition::Done {
             return None;
         }
         let step = self.step();
         if !matches!(step, Ok(Some(_))) {
-            self.state = State::Done;
+            self.state = ParsePosition::Done;
         }
         step.transpose()
     }
@@ -204,9 +204,9 @@ impl<'a> ProducePartitions<'a> {
     #[inline(always)]
     fn step(&mut self) -> Result<Option<ProducePartition<'a>>, DecodeError> {
         while self.partitions_left == 0 {
-            if self.state == State::InTopic {
+            if self.state == ParsePosition::InTopic {
                 self.end_struct()?;
-                self.state = State::BetweenTopics;
+                self.state = ParsePosition::BetweenTopics;
             }
             if self.topics_left == 0 {
                 self.end_struct()?;
@@ -234,7 +234,7 @@ impl<'a> ProducePartitions<'a> {
         };
         self.partitions_left =
             self.reader.array(self.flexible, partition_bytes_min(self.flexible))?;
-        self.state = State::InTopic;
+        self.state = ParsePosition::InTopic;
         Ok(())
     }
 

@@ -22,7 +22,7 @@ use super::error_code::ErrorCode;
 use super::records::RECORD_BYTES_MIN;
 
 pub use super::batch_builder::{
-    NewHeader, NewRecord, Producer, build_batch, build_full_batch, build_timed_batch,
+    BatchProducer, NewHeader, NewRecord, build_batch, build_full_batch, build_timed_batch,
 };
 pub use super::record_check::{BadRecords, Timestamps, check_keyed_records, check_records};
 pub use super::record_search::{find_timestamp, max_timestamp_record};

@@ -13,7 +13,7 @@
 
 use std::io::{BufRead, ErrorKind, Read};
 
-use super::varint::{Source, take_signed, take_varint, take_varint_of};
+use super::varint::{ByteSource, take_signed, take_varint, take_varint_of};
 
 /// The position of a record in its batch, and whether it has a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +113,7 @@ fn take_record_in_pieces<const BITS: u32>(
 /// A reader that hands out a record in several pieces.
 struct Pieces<R>(R);
 
-impl<R: BufRead> Source for Pieces<R> {
+impl<R: BufRead> ByteSource for Pieces<R> {
     fn byte(&mut self) -> Result<u8, ErrorKind> {
         let held = self.0.fill_buf().map_err(|error| error.kind())?;
         let byte = *held.first().ok_or(ErrorKind::UnexpectedEof)?;
@@ -137,7 +137,7 @@ impl<R: BufRead> Source for Pieces<R> {
 
 /// Reads the part of a record that its length counts.
 #[inline(always)]
-fn inside<const BITS: u32>(record: &mut impl Source) -> Result<RecordDeltas, ErrorKind> {
+fn inside<const BITS: u32>(record: &mut impl ByteSource) -> Result<RecordDeltas, ErrorKind> {
     let _attributes = record.byte()?;
     let timestamp = take_varint(record)?;
     let offset = take_varint_of::<BITS>(record)?;
@@ -153,7 +153,7 @@ fn inside<const BITS: u32>(record: &mut impl Source) -> Result<RecordDeltas, Err
 
 /// Skips a field with its length. Returns whether there is one: a length of -1 stands for null.
 #[inline(always)]
-fn skip_field<const BITS: u32>(record: &mut impl Source) -> Result<bool, ErrorKind> {
+fn skip_field<const BITS: u32>(record: &mut impl ByteSource) -> Result<bool, ErrorKind> {
     match take_varint_of::<BITS>(record)? {
         -1 => Ok(false),
         bytes => {
@@ -164,6 +164,6 @@ fn skip_field<const BITS: u32>(record: &mut impl Source) -> Result<bool, ErrorKi
 }
 
 #[inline(always)]
-fn take_length<const BITS: u32>(bytes: &mut impl Source) -> Result<u64, ErrorKind> {
+fn take_length<const BITS: u32>(bytes: &mut impl ByteSource) -> Result<u64, ErrorKind> {
     u64::try_from(take_varint_of::<BITS>(bytes)?).map_err(|_| ErrorKind::InvalidData)
 }

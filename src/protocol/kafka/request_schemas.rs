@@ -7,20 +7,20 @@
 /// A struct, with its fields in the order of the bytes, and the tagged fields that the crate knows.
 #[derive(Debug)]
 pub(super) struct Struct {
-    pub(super) fields: &'static [Field],
-    pub(super) tagged: &'static [(u32, Field)],
+    pub(super) fields: &'static [VersionedField],
+    pub(super) tagged: &'static [(u32, VersionedField)],
 }
 
 /// A field and the versions that have it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Field {
-    pub(super) kind: Kind,
+pub(super) struct VersionedField {
+    pub(super) kind: FieldKind,
     from: i16,
     to: i16,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
+pub(super) enum FieldKind {
     /// A field with this many bytes.
     Fixed(usize),
     String {
@@ -45,19 +45,19 @@ pub(super) enum Kind {
     Inline(&'static Struct),
 }
 
-impl Field {
-    const fn new(kind: Kind) -> Field {
-        Field { kind, from: 0, to: i16::MAX }
+impl VersionedField {
+    const fn new(kind: FieldKind) -> VersionedField {
+        VersionedField { kind, from: 0, to: i16::MAX }
     }
 
     /// The field exists from this version on.
-    const fn since(mut self, version: i16) -> Field {
+    const fn since(mut self, version: i16) -> VersionedField {
         self.from = version;
         self
     }
 
     /// The field exists up to and including this version.
-    const fn until(mut self, version: i16) -> Field {
+    const fn until(mut self, version: i16) -> VersionedField {
         self.to = version;
         self
     }
@@ -67,31 +67,31 @@ impl Field {
     }
 }
 
-const BOOL: Field = Field::new(Kind::Fixed(1));
-const INT8: Field = Field::new(Kind::Fixed(1));
-const INT16: Field = Field::new(Kind::Fixed(2));
-const INT32: Field = Field::new(Kind::Fixed(4));
-const INT64: Field = Field::new(Kind::Fixed(8));
-const FLOAT64: Field = Field::new(Kind::Fixed(8));
-const UUID: Field = Field::new(Kind::Fixed(16));
-const STRING: Field = Field::new(Kind::String { nullable: false });
-const NULLABLE_STRING: Field = Field::new(Kind::String { nullable: true });
-const STRINGS: Field = Field::new(Kind::Strings { nullable: false });
-const NULLABLE_STRINGS: Field = Field::new(Kind::Strings { nullable: true });
-const INT32S: Field = Field::new(Kind::Integers(4));
-const NULLABLE_INT32S: Field = Field::new(Kind::NullableIntegers(4));
-const INT64S: Field = Field::new(Kind::Integers(8));
-const BYTES: Field = Field::new(Kind::Bytes);
+const BOOL: VersionedField = VersionedField::new(FieldKind::Fixed(1));
+const INT8: VersionedField = VersionedField::new(FieldKind::Fixed(1));
+const INT16: VersionedField = VersionedField::new(FieldKind::Fixed(2));
+const INT32: VersionedField = VersionedField::new(FieldKind::Fixed(4));
+const INT64: VersionedField = VersionedField::new(FieldKind::Fixed(8));
+const FLOAT64: VersionedField = VersionedField::new(FieldKind::Fixed(8));
+const UUID: VersionedField = VersionedField::new(FieldKind::Fixed(16));
+const STRING: VersionedField = VersionedField::new(FieldKind::String { nullable: false });
+const NULLABLE_STRING: VersionedField = VersionedField::new(FieldKind::String { nullable: true });
+const STRINGS: VersionedField = VersionedField::new(FieldKind::Strings { nullable: false });
+const NULLABLE_STRINGS: VersionedField = VersionedField::new(FieldKind::Strings { nullable: true });
+const INT32S: VersionedField = VersionedField::new(FieldKind::Integers(4));
+const NULLABLE_INT32S: VersionedField = VersionedField::new(FieldKind::NullableIntegers(4));
+const INT64S: VersionedField = VersionedField::new(FieldKind::Integers(8));
+const BYTES: VersionedField = VersionedField::new(FieldKind::Bytes);
 
-const fn array(element: &'static Struct) -> Field {
-    Field::new(Kind::Structs { element, nullable: false })
+const fn array(element: &'static Struct) -> VersionedField {
+    VersionedField::new(FieldKind::Structs { element, nullable: false })
 }
 
-const fn nullable_array(element: &'static Struct) -> Field {
-    Field::new(Kind::Structs { element, nullable: true })
+const fn nullable_array(element: &'static Struct) -> VersionedField {
+    VersionedField::new(FieldKind::Structs { element, nullable: true })
 }
 
-const fn fields(fields: &'static [Field]) -> Struct {
+const fn fields(fields: &'static [VersionedField]) -> Struct {
     Struct { fields, tagged: &[] }
 }
 
@@ -177,7 +177,7 @@ static FETCH: Struct = Struct {
     ],
     tagged: &[
         (0, NULLABLE_STRING.since(12)),
-        (1, Field::new(Kind::Inline(&FETCH_REPLICA_STATE)).since(15)),
+        (1, VersionedField::new(FieldKind::Inline(&FETCH_REPLICA_STATE)).since(15)),
     ],
 };
 static FETCH_REPLICA_STATE: Struct = fields(&[INT32, INT64]);
@@ -325,7 +325,7 @@ static CREATE_ACLS: Struct = fields(&[array(&ACL_CREATION)]);
 static ACL_CREATION: Struct = fields(&[INT8, STRING, INT8, STRING, STRING, INT8, INT8]);
 static DELETE_ACLS: Struct = fields(&[array(&DELETE_ACLS_FILTER)]);
 static DELETE_ACLS_FILTER: Struct = fields(ACL_FILTER);
-const ACL_FILTER: &[Field] =
+const ACL_FILTER: &[VersionedField] =
     &[INT8, NULLABLE_STRING, INT8, NULLABLE_STRING, NULLABLE_STRING, INT8, INT8];
 
 static DESCRIBE_CONFIGS: Struct = fields(&[array(&DESCRIBE_CONFIGS_RESOURCE), BOOL, BOOL.since(3)]);
@@ -387,10 +387,14 @@ static CONSUMER_GROUP_TOPIC: Struct = fields(&[UUID, INT32S]);
 
 static CONSUMER_GROUP_DESCRIBE: Struct = fields(&[STRINGS, BOOL]);
 
-static LIST_CONFIG_RESOURCES: Struct = fields(&[Field::new(Kind::Integers(1)).since(1)]);
+static LIST_CONFIG_RESOURCES: Struct =
+    fields(&[VersionedField::new(FieldKind::Integers(1)).since(1)]);
 
-static DESCRIBE_TOPIC_PARTITIONS: Struct =
-    fields(&[array(&DESCRIBED_TOPIC), INT32, Field::new(Kind::OptionalStruct(&DESCRIBE_CURSOR))]);
+static DESCRIBE_TOPIC_PARTITIONS: Struct = fields(&[
+    array(&DESCRIBED_TOPIC),
+    INT32,
+    VersionedField::new(FieldKind::OptionalStruct(&DESCRIBE_CURSOR)),
+]);
 static DESCRIBED_TOPIC: Struct = fields(&[STRING]);
 static DESCRIBE_CURSOR: Struct = fields(&[STRING, INT32]);
 
@@ -433,7 +437,7 @@ static SHARE_ACKNOWLEDGE: Struct =
     fields(&[NULLABLE_STRING, NULLABLE_STRING, INT32, BOOL.since(2), array(&SHARE_TOPIC)]);
 static SHARE_TOPIC: Struct = fields(&[UUID, array(&SHARE_PARTITION)]);
 static SHARE_PARTITION: Struct = fields(&[INT32, array(&ACKNOWLEDGED)]);
-static ACKNOWLEDGED: Struct = fields(&[INT64, INT64, Field::new(Kind::Integers(1))]);
+static ACKNOWLEDGED: Struct = fields(&[INT64, INT64, VersionedField::new(FieldKind::Integers(1))]);
 
 static DESCRIBE_SHARE_OFFSETS: Struct = fields(&[array(&SHARE_OFFSETS_GROUP)]);
 static SHARE_OFFSETS_GROUP: Struct = fields(&[STRING, nullable_array(&REASSIGNMENTS_TOPIC)]);

@@ -129,7 +129,7 @@ pub struct Acquired {
 }
 
 /// An error code, and a sentence about it if there is one.
-pub type Told<'a> = (ErrorCode, Option<&'a str>);
+pub type CodeAndMessage<'a> = (ErrorCode, Option<&'a str>);
 
 /// A partition in a response.
 #[derive(Clone, Copy, Debug)]
@@ -139,9 +139,9 @@ pub struct SharePartition<'a> {
     /// The partition's number.
     pub partition: i32,
     /// The result of reading. ShareAcknowledge has none.
-    pub fetched: Told<'a>,
+    pub fetched: CodeAndMessage<'a>,
     /// The result of its acknowledgements.
-    pub acknowledged: Told<'a>,
+    pub acknowledged: CodeAndMessage<'a>,
     /// The new leader, as broker id and leader epoch.
     pub leader: Option<(i32, i32)>,
     /// The size of the records that will be inserted.
@@ -156,7 +156,7 @@ pub struct ShareResponse<'a> {
     /// How long the client must pause.
     pub throttle_ms: i32,
     /// The result of the whole request.
-    pub error: Told<'a>,
+    pub error: CodeAndMessage<'a>,
     /// How long locks last.
     pub lock_ms: i32,
     /// The response's partitions. Those of one topic must follow each other.
@@ -227,7 +227,7 @@ impl SharePartition<'_> {
     }
 }
 
-pub(super) fn put_told(out: &mut Vec<u8>, (code, message): Told<'_>) {
+pub(super) fn put_told(out: &mut Vec<u8>, (code, message): CodeAndMessage<'_>) {
     out.extend(code.code().to_be_bytes());
     put_nullable_string(out, true, message);
 }

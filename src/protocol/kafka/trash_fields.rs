@@ -52,7 +52,7 @@ pub struct DeletedTopic {
 /// What a DeleteTopics request does to all of its topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deletion {
-    /// The same as a request without the field, but the response tells each topic's [`Fate`].
+    /// The same as a request without the field, but the response tells each topic's [`TopicFate`].
     Usual,
     /// Deletes existing topics for good.
     Final,
@@ -64,7 +64,7 @@ pub enum Deletion {
 
 /// What has become of a deleted topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum TopicFate {
     /// It stays in the trash for so many milliseconds.
     Kept { ms: i64 },
     /// It is gone, because the request or the topic's `hutong.trash.ms` says so.
@@ -163,25 +163,25 @@ impl Deletion {
     }
 }
 
-impl Fate {
+impl TopicFate {
     /// Adds the fate to the result of its topic.
     pub fn tag(self, result: &mut DeletableTopicResult) {
         let field = match self {
-            Fate::Kept { ms } => [&[1][..], &ms.to_le_bytes()].concat(),
-            Fate::Gone => vec![2],
-            Fate::NoTrash => vec![3],
+            TopicFate::Kept { ms } => [&[1][..], &ms.to_le_bytes()].concat(),
+            TopicFate::Gone => vec![2],
+            TopicFate::NoTrash => vec![3],
         };
         result.unknown_tagged_fields.insert(TAG, field.into());
     }
 
     /// The fate of a topic whose deletion has succeeded. `None` if the request had no [`Deletion`],
     /// or the broker doesn't know the field.
-    pub fn of(result: &DeletableTopicResult) -> Option<Fate> {
+    pub fn of(result: &DeletableTopicResult) -> Option<TopicFate> {
         let mut reader = Reader::new(result.unknown_tagged_fields.get(&TAG)?);
         match reader.u8().ok()? {
-            1 => Some(Fate::Kept { ms: reader.i64().ok()? }),
-            2 => Some(Fate::Gone),
-            3 => Some(Fate::NoTrash),
+            1 => Some(TopicFate::Kept { ms: reader.i64().ok()? }),
+            2 => Some(TopicFate::Gone),
+            3 => Some(TopicFate::NoTrash),
             _ => None,
         }
     }

@@ -6,14 +6,14 @@ use std::io::ErrorKind;
 use super::decode_error::DecodeError;
 
 /// Where the bytes of a record come from.
-pub(super) trait Source {
+pub(super) trait ByteSource {
     fn byte(&mut self) -> Result<u8, ErrorKind>;
 
     /// Skips bytes without storing them.
     fn skip(&mut self, bytes: u64) -> Result<(), ErrorKind>;
 }
 
-impl Source for &[u8] {
+impl ByteSource for &[u8] {
     #[inline]
     fn byte(&mut self) -> Result<u8, ErrorKind> {
         let (first, rest) = self.split_first().ok_or(ErrorKind::UnexpectedEof)?;
@@ -69,13 +69,15 @@ pub fn take_signed(bytes: &mut &[u8]) -> Option<i64> {
 
 /// Reads a signed varint of at most 64 bits.
 #[inline(always)]
-pub(super) fn take_varint(bytes: &mut impl Source) -> Result<i64, ErrorKind> {
+pub(super) fn take_varint(bytes: &mut impl ByteSource) -> Result<i64, ErrorKind> {
     take_varint_of::<64>(bytes)
 }
 
 /// Reads a signed varint that has no more bytes than `BITS` bits need.
 #[inline(always)]
-pub(super) fn take_varint_of<const BITS: u32>(bytes: &mut impl Source) -> Result<i64, ErrorKind> {
+pub(super) fn take_varint_of<const BITS: u32>(
+    bytes: &mut impl ByteSource,
+) -> Result<i64, ErrorKind> {
     // Most numbers of a record have one byte.
     let mut value = u64::from(bytes.byte()?);
     if value >= 0x80 {
@@ -88,7 +90,7 @@ pub(super) fn take_varint_of<const BITS: u32>(bytes: &mut impl Source) -> Result
 #[inline(always)]
 fn take_long_varint<const BITS: u32>(
     mut value: u64,
-    bytes: &mut impl Source,
+    bytes: &mut impl ByteSource,
 ) -> Result<u64, ErrorKind> {
     let mut shift = 7;
     while shift < BITS {

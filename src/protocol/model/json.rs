@@ -18,34 +18,34 @@ pub fn from_slice<'a, T: Deserialize<'a>>(json: &'a [u8]) -> serde_json::Result<
 
 /// Fails unless the bytes are JSON without a reserved key.
 pub fn check(json: &[u8]) -> serde_json::Result<()> {
-    serde_json::from_slice::<Seen>(json).map(drop)
+    serde_json::from_slice::<PlainValue>(json).map(drop)
 }
 
 /// A value in which no key is reserved.
-struct Seen {
+struct PlainValue {
     /// Whether the value itself is a text that would be reserved as a key.
     is_reserved: bool,
 }
 
-const OTHER: Seen = Seen { is_reserved: false };
+const OTHER: PlainValue = PlainValue { is_reserved: false };
 
-impl<'a> Deserialize<'a> for Seen {
-    fn deserialize<D: Deserializer<'a>>(json: D) -> Result<Seen, D::Error> {
-        json.deserialize_any(Walk)
+impl<'a> Deserialize<'a> for PlainValue {
+    fn deserialize<D: Deserializer<'a>>(json: D) -> Result<PlainValue, D::Error> {
+        json.deserialize_any(JsonWalk)
     }
 }
 
-struct Walk;
+struct JsonWalk;
 
-impl<'a> Visitor<'a> for Walk {
-    type Value = Seen;
+impl<'a> Visitor<'a> for JsonWalk {
+    type Value = PlainValue;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("JSON")
     }
 
-    fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Seen, M::Error> {
-        while let Some((key, _)) = map.next_entry::<Seen, Seen>()? {
+    fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<PlainValue, M::Error> {
+        while let Some((key, _)) = map.next_entry::<PlainValue, PlainValue>()? {
             if key.is_reserved {
                 return Err(M::Error::custom(format!("no key may begin with {RESERVED}")));
             }
@@ -53,32 +53,32 @@ impl<'a> Visitor<'a> for Walk {
         Ok(OTHER)
     }
 
-    fn visit_seq<S: SeqAccess<'a>>(self, mut items: S) -> Result<Seen, S::Error> {
-        while items.next_element::<Seen>()?.is_some() {}
+    fn visit_seq<S: SeqAccess<'a>>(self, mut items: S) -> Result<PlainValue, S::Error> {
+        while items.next_element::<PlainValue>()?.is_some() {}
         Ok(OTHER)
     }
 
-    fn visit_str<E>(self, text: &str) -> Result<Seen, E> {
-        Ok(Seen { is_reserved: text.starts_with(RESERVED) })
+    fn visit_str<E>(self, text: &str) -> Result<PlainValue, E> {
+        Ok(PlainValue { is_reserved: text.starts_with(RESERVED) })
     }
 
-    fn visit_bool<E>(self, _: bool) -> Result<Seen, E> {
+    fn visit_bool<E>(self, _: bool) -> Result<PlainValue, E> {
         Ok(OTHER)
     }
 
-    fn visit_i64<E>(self, _: i64) -> Result<Seen, E> {
+    fn visit_i64<E>(self, _: i64) -> Result<PlainValue, E> {
         Ok(OTHER)
     }
 
-    fn visit_u64<E>(self, _: u64) -> Result<Seen, E> {
+    fn visit_u64<E>(self, _: u64) -> Result<PlainValue, E> {
         Ok(OTHER)
     }
 
-    fn visit_f64<E>(self, _: f64) -> Result<Seen, E> {
+    fn visit_f64<E>(self, _: f64) -> Result<PlainValue, E> {
         Ok(OTHER)
     }
 
-    fn visit_unit<E>(self) -> Result<Seen, E> {
+    fn visit_unit<E>(self) -> Result<PlainValue, E> {
         Ok(OTHER)
     }
 }

@@ -13,10 +13,10 @@ const AS_WRITTEN: &str = "write RULE:pattern/replacement/ or DEFAULT, with comma
 
 /// A list of rules. The first one that matches a whole subject decides.
 #[derive(Clone, Debug)]
-pub struct MappingRules(Vec<Rule>);
+pub struct MappingRules(Vec<MappingRule>);
 
 #[derive(Clone, Debug)]
-enum Rule {
+enum MappingRule {
     /// The subject is the name.
     Default,
     /// The replacement is in the syntax of the `regex` crate.
@@ -32,7 +32,7 @@ enum Case {
 
 impl Default for MappingRules {
     fn default() -> MappingRules {
-        MappingRules(vec![Rule::Default])
+        MappingRules(vec![MappingRule::Default])
     }
 }
 
@@ -54,9 +54,9 @@ impl MappingRules {
     }
 }
 
-impl Rule {
+impl MappingRule {
     fn apply(&self, subject: &str) -> Option<String> {
-        let Rule::Replace { pattern, replacement, case } = self else {
+        let MappingRule::Replace { pattern, replacement, case } = self else {
             return Some(subject.to_string());
         };
         let mut user = Vec::new();
@@ -71,9 +71,9 @@ impl Rule {
     }
 
     /// Reads the rule at the beginning of a text. Returns the rest too.
-    fn read(text: &str) -> Result<(Rule, &str), String> {
+    fn read(text: &str) -> Result<(MappingRule, &str), String> {
         if let Some(rest) = text.strip_prefix("DEFAULT") {
-            return Ok((Rule::Default, rest));
+            return Ok((MappingRule::Default, rest));
         }
         let (pattern, rest) = text.strip_prefix("RULE:").and_then(up_to_slash).ok_or(AS_WRITTEN)?;
         let (replacement, rest) = up_to_slash(rest).ok_or(AS_WRITTEN)?;
@@ -84,7 +84,7 @@ impl Rule {
         };
         let pattern = compile(pattern)?;
         let replacement = translate(replacement, &pattern)?;
-        Ok((Rule::Replace { pattern, replacement, case }, rest))
+        Ok((MappingRule::Replace { pattern, replacement, case }, rest))
     }
 }
 
@@ -96,7 +96,7 @@ impl FromStr for MappingRules {
         let mut rest = text.trim();
         while rules.is_empty() || !rest.is_empty() {
             let wrong = |why: &str| format!("rule {} can't be used: {why}", rules.len() + 1);
-            let (rule, behind) = Rule::read(rest).map_err(|why| wrong(&why))?;
+            let (rule, behind) = MappingRule::read(rest).map_err(|why| wrong(&why))?;
             rest = match behind.trim_start() {
                 "" => "",
                 behind => behind.strip_prefix(',').ok_or_else(|| wrong(AS_WRITTEN))?.trim_start(),

@@ -37,10 +37,10 @@ pub struct TokenRules {
 
 /// The public keys with which an identity provider signs.
 #[derive(Clone, Debug, Default)]
-pub struct KeySet(Vec<Key>);
+pub struct KeySet(Vec<SigningKey>);
 
 #[derive(Clone, Debug)]
-struct Key {
+struct SigningKey {
     id: Option<String>,
     algorithm: Algorithm,
     public: DecodingKey,
@@ -59,7 +59,7 @@ impl KeySet {
         let set: Value =
             serde_json::from_str(text).map_err(|why| format!("it isn't JSON ({why})"))?;
         match set["keys"].as_array() {
-            Some(keys) => Ok(KeySet(keys.iter().filter_map(Key::read).collect())),
+            Some(keys) => Ok(KeySet(keys.iter().filter_map(SigningKey::read).collect())),
             None if set["jwks_uri"].is_string() => {
                 Err("it describes the provider, and the keys are at its \"jwks_uri\"".into())
             }
@@ -89,7 +89,7 @@ impl KeySet {
         };
         // A provider with a single key needn't name it.
         let is_named =
-            |key: &&Key| key.id == header.kid || header.kid.is_none() && self.count() == 1;
+            |key: &&SigningKey| key.id == header.kid || header.kid.is_none() && self.count() == 1;
         let mut named = self.0.iter().filter(is_named).peekable();
         named.peek().ok_or(UnknownKey)?;
         let Some(key) = named.find(|key| key.algorithm == header.alg) else {
@@ -106,9 +106,9 @@ impl KeySet {
     }
 }
 
-impl Key {
+impl SigningKey {
     /// `None` unless this is a public key for signatures. So a shared secret (HS256) is never one.
-    fn read(key: &Value) -> Option<Key> {
+    fn read(key: &Value) -> Option<SigningKey> {
         let text = |name: &str| key[name].as_str();
         // Some providers pad these numbers, which the standard forbids.
         let number = |name: &str| text(name).map(|digits| digits.trim_end_matches('='));
@@ -136,7 +136,7 @@ impl Key {
                 .as_array()
                 .is_none_or(|all| all.iter().any(|operation| operation == "verify"))
             && algorithm.family() == public.family();
-        verifies.then(|| Key { id: text("kid").map(String::from), algorithm, public })
+        verifies.then(|| SigningKey { id: text("kid").map(String::from), algorithm, public })
     }
 }
 

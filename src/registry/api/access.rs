@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use super::{Api, Host, Problem, Work};
+use super::{Api, BlockingWork, Host, Problem};
 use hutong_protocol::security::acl::Operation;
 use hutong_schema::registry::subject::topic_of;
-use hutong_schema::registry::{Code, Registry, Stored, Version};
+use hutong_schema::registry::{Code, Registry, StoredSchema, Version};
 
 /// How many subjects of an id are tried before all of them are collected on a job's thread.
 const FIRST_SUBJECTS_MAX: usize = 16;
@@ -32,7 +32,7 @@ impl<H: Host> Api<'_, H> {
         versions: impl FnOnce(&Registry) -> Vec<Version> + Send + 'static,
     ) -> Result<bool, Problem> {
         let registry = registry.clone();
-        let subjects = self.host.run(Work::Read, move || {
+        let subjects = self.host.run(BlockingWork::Read, move || {
             let versions = versions(&registry);
             Ok(registry.state().subjects_reaching(&versions))
         });
@@ -43,7 +43,7 @@ impl<H: Host> Api<'_, H> {
     pub(super) async fn may_read(
         &self,
         registry: &Arc<Registry>,
-        stored: &Arc<Stored>,
+        stored: &Arc<StoredSchema>,
         hint: &str,
     ) -> Result<bool, Problem> {
         if self.rights.are_unlimited(self.host).await? {

@@ -4,13 +4,13 @@ use serde::Serialize;
 use serde_json::json;
 
 use hutong_node::http::{self, Response};
-use hutong_node::schemas::Failure;
-use hutong_schema::registry::{Code, Refusal};
+use hutong_node::schemas::SchemaLogFailure;
+use hutong_schema::registry::{Code, RegistryRefusal};
 
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 /// The outcome of a request.
-pub type Answer = Result<Response, Problem>;
+pub type ApiAnswer = Result<Response, Problem>;
 
 /// Why a request isn't carried out.
 #[derive(Debug)]
@@ -27,25 +27,25 @@ impl Problem {
     }
 }
 
-impl From<Refusal> for Problem {
-    fn from(Refusal { code, why }: Refusal) -> Problem {
+impl From<RegistryRefusal> for Problem {
+    fn from(RegistryRefusal { code, why }: RegistryRefusal) -> Problem {
         let code = code as u32;
         Problem { status: (if code < 1000 { code } else { code / 100 }) as u16, code, why }
     }
 }
 
-impl From<http::Refusal> for Problem {
-    fn from(refusal: http::Refusal) -> Problem {
+impl From<http::HttpRefusal> for Problem {
+    fn from(refusal: http::HttpRefusal) -> Problem {
         Problem::new(refusal.status, refusal.why)
     }
 }
 
-impl From<Failure> for Problem {
-    fn from(failure: Failure) -> Problem {
+impl From<SchemaLogFailure> for Problem {
+    fn from(failure: SchemaLogFailure) -> Problem {
         let code = match failure {
-            Failure::Unavailable(_) => Code::Timeout,
-            Failure::NoSpace(_) => Code::Store,
-            Failure::Refused(_) => Code::NotPermitted,
+            SchemaLogFailure::Unavailable(_) => Code::Timeout,
+            SchemaLogFailure::NoSpace(_) => Code::Store,
+            SchemaLogFailure::Refused(_) => Code::NotPermitted,
         };
         code.because(failure.to_string()).into()
     }
@@ -59,12 +59,12 @@ impl From<Problem> for Response {
 }
 
 /// A successful response with this value as JSON.
-pub fn ok(value: &impl Serialize) -> Answer {
+pub fn ok(value: &impl Serialize) -> ApiAnswer {
     let body = serde_json::to_vec(value).map_err(|error| Problem::new(500, error.to_string()))?;
     Ok(Response::new(200, CONTENT_TYPE, body.into()))
 }
 
 /// A successful response that is the text of a schema.
-pub fn text(schema: &str) -> Answer {
+pub fn text(schema: &str) -> ApiAnswer {
     Ok(Response::ok(CONTENT_TYPE, schema.to_owned()))
 }

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::answers::{Answer, Problem, ok, text};
-use super::routes::{Action, Asked, Shape};
-use super::{Api, Host, Work};
+use super::answers::{ApiAnswer, Problem, ok, text};
+use super::routes::{Action, RoutedRequest, Shape};
+use super::{Api, BlockingWork, Host};
 use hutong_schema::Format;
-use hutong_schema::registry::{Code, Described, Registry, Stored, Version};
+use hutong_schema::registry::{Code, Described, Registry, StoredSchema, Version};
 
 /// A schema that the caller may read, and the registry that has it.
-type Found = (Arc<Registry>, Arc<Stored>);
+type ReadableSchema = (Arc<Registry>, Arc<StoredSchema>);
 
 impl<H: Host> Api<'_, H> {
-    pub(super) async fn schema(&self, asked: &Asked, shape: Shape) -> Answer {
+    pub(super) async fn schema(&self, asked: &RoutedRequest, shape: Shape) -> ApiAnswer {
         let memory = self.schemas.view().registry;
         let (registry, stored) = match self.find(memory, asked).await {
             Ok(found) => found,
@@ -25,17 +25,17 @@ impl<H: Host> Api<'_, H> {
     }
 
     /// The subjects, or the versions, that have an id.
-    pub(super) async fn uses(&self, asked: Asked) -> Answer {
+    pub(super) async fn uses(&self, asked: RoutedRequest) -> ApiAnswer {
         let (registry, stored) = self.find_current(&asked).await?;
         let deleted = asked.deleted();
-        let uses = self.host.run(Work::Read, move || {
+        let uses = self.host.run(BlockingWork::Read, move || {
             let state = registry.state();
             Ok(Vec::from_iter(
                 state.uses(&stored).filter(|own| deleted.takes(own.is_deleted)).cloned(),
             ))
         });
         let mut uses = self.readable(uses.await?, |version| &version.subject).await?;
-        let list = self.host.run(Work::Read, move || {
+        let list = self.host.run(BlockingWork::Read, move || {
             if asked.action == Action::SubjectsOfId {
                 uses.dedup_by(|one, other| one.subject == other.subject);
                 return ok(&asked.page(uses.iter().map(|version| &*version.subject))?);
@@ -47,7 +47,7 @@ impl<H: Host> Api<'_, H> {
     }
 
     /// The id that a GUID has in each context.
-    pub(super) async fn ids_of_guid(&self, asked: &Asked) -> Answer {
+    pub(super) async fn ids_of_guid(&self, asked: &RoutedRequest) -> ApiAnswer {
         let (registry, found) = self.find_current(asked).await?;
         let all = Vec::from_iter(registry.state().by_guid(found.guid).cloned());
         let mut ids = Vec::new();
@@ -65,16 +65,17 @@ impl<H: Host> Api<'_, H> {
     pub(super) async fn show(
         &self,
         registry: &Arc<Registry>,
-        stored: &Arc<Stored>,
+        stored: &Arc<StoredSchema>,
         version: Option<&Version>,
-        asked: &Asked,
+        asked: &RoutedRequest,
         shape: Shape,
-    ) -> Answer {
+    ) -> ApiAnswer {
         let content = &stored.content;
         let serialized = match (asked.text("format"), &content.format) {
             (Some("serialized"), Ok(Format::Protobuf)) => {
                 let (registry, stored) = (registry.clone(), stored.clone());
-                Box::pin(self.host.run(Work::Read, move || serialize(&registry, &stored))).await?
+                Box::pin(self.host.run(BlockingWork::Read, move || serialize(&registry, &stored)))
+                    .await?
             }
             (Some("resolved"), Ok(Format::Avro)) if !content.references.is_empty() => {
                 let why = "This registry has no format=resolved: read each reference by itself.";
@@ -88,11 +89,15 @@ impl<H: Host> Api<'_, H> {
         if shape == Shape::Text { text(described.schema) } else { ok(&described) }
     }
 
-    async fn find_current(&self, asked: &Asked) -> Result<Found, Problem> {
+    async fn find_current(&self, asked: &RoutedRequest) -> Result<ReadableSchema, Problem> {
         self.find(self.current().await?, asked).await
     }
 
-    async fn find(&self, registry: Arc<Registry>, asked: &Asked) -> Result<Found, Problem> {
+    async fn find(
+        &self,
+        registry: Arc<Registry>,
+        asked: &RoutedRequest,
+    ) -> Result<ReadableSchema, Problem> {
         let named = {
             let state = registry.state();
             if matches!(asked.action, Action::ByGuid | Action::IdsOfGuid) {
@@ -119,7 +124,7 @@ impl<H: Host> Api<'_, H> {
     }
 }
 
-fn serialize(registry: &Registry, stored: &Stored) -> Result<Option<String>, Problem> {
+fn serialize(registry: &Registry, stored: &StoredSchema) -> Result<Option<String>, Problem> {
     let schema = registry.parsed(stored).map_err(|invalid| {
         Code::InvalidSchema.because(format!(
             "The stored schema {} can't be parsed, so ask for it without a format: {}",

@@ -21,11 +21,11 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 pub use answers::Problem;
 use hutong_node::schemas::Schemas;
 pub use rights::Rights;
-pub use routes::Asked;
+pub use routes::RoutedRequest;
 
 /// A kind of work that blocks. Work of one kind never waits behind that of another.
 #[derive(Clone, Copy)]
-pub enum Work {
+pub enum BlockingWork {
     /// Waits for the end of the topic, which takes long without a majority.
     Wait,
     /// Makes an answer from memory, such as a list.
@@ -42,7 +42,7 @@ pub trait Host {
     /// Runs work that blocks.
     async fn run<T: Send + 'static>(
         &self,
-        work: Work,
+        work: BlockingWork,
         job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem>;
 }

@@ -7,19 +7,21 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::access::denial;
-use super::answers::{Answer, Problem, ok};
-use super::routes::{Action, Asked, Shape};
-use super::{Api, Host, Work};
+use super::answers::{ApiAnswer, Problem, ok};
+use super::routes::{Action, RoutedRequest, Shape};
+use super::{Api, BlockingWork, Host};
 use crate::registry::limits::REGISTRY_LIST_BYTES_MAX;
 use hutong_client::cluster::metadata_request;
 use hutong_protocol::security::acl::Operation::Describe;
 use hutong_schema::Format;
 use hutong_schema::registry::subject::{self, topic_of};
-use hutong_schema::registry::{Code, Deleted, Refusal, Registry, State, Version, Which};
+use hutong_schema::registry::{
+    Code, Deleted, Registry, RegistryRefusal, RegistryState, Version, Which,
+};
 
 impl<H: Host> Api<'_, H> {
     /// Answers a GET.
-    pub async fn read(&self, asked: Asked) -> Answer {
+    pub async fn read(&self, asked: RoutedRequest) -> ApiAnswer {
         match asked.action {
             Action::ById(shape) => self.schema(&asked, shape).await,
             Action::ByGuid => self.schema(&asked, Shape::Described).await,
@@ -31,10 +33,10 @@ impl<H: Host> Api<'_, H> {
     /// The registry with all changes that were acknowledged before this call.
     pub(super) async fn current(&self) -> Result<Arc<Registry>, Problem> {
         let schemas = self.schemas.clone();
-        self.host.run(Work::Wait, move || Ok(schemas.sync()?.registry)).await
+        self.host.run(BlockingWork::Wait, move || Ok(schemas.sync()?.registry)).await
     }
 
-    async fn read_other(&self, asked: Asked) -> Answer {
+    async fn read_other(&self, asked: RoutedRequest) -> ApiAnswer {
         match asked.action {
             Action::IdsOfGuid => self.ids_of_guid(&asked).await,
             Action::SubjectsOfId | Action::VersionsOfId => self.uses(asked).await,
@@ -63,7 +65,7 @@ impl<H: Host> Api<'_, H> {
         }
     }
 
-    async fn version(&self, asked: &Asked, shape: Shape) -> Answer {
+    async fn version(&self, asked: &RoutedRequest, shape: Shape) -> ApiAnswer {
         let registry = self.current().await?;
         let found = named_version(&registry.state(), asked);
         let version = self.if_readable(&registry, &asked.subject, found).await?;
@@ -75,7 +77,7 @@ impl<H: Host> Api<'_, H> {
         &self,
         registry: &Arc<Registry>,
         subject: &str,
-        found: Result<Version, Refusal>,
+        found: Result<Version, RegistryRefusal>,
     ) -> Result<Version, Problem> {
         let version = Vec::from_iter(found.as_ref().ok().cloned());
         match self.may(Describe, subject).await? || self.may_reach(registry, |_| version).await? {
@@ -84,12 +86,12 @@ impl<H: Host> Api<'_, H> {
         }
     }
 
-    async fn referenced_by(&self, asked: Asked) -> Answer {
+    async fn referenced_by(&self, asked: RoutedRequest) -> ApiAnswer {
         let registry = self.current().await?;
         let which = asked.version.unwrap_or(Which::Latest);
         let found = registry.state().version(&asked.subject, which, Deleted::Included).cloned();
         let version = self.if_readable(&registry, &asked.subject, found).await?;
-        let users = self.host.run(Work::Read, move || {
+        let users = self.host.run(BlockingWork::Read, move || {
             let state = registry.state();
             Ok(Vec::from_iter(state.referrers(&version).filter(|user| !user.is_deleted).cloned()))
         });
@@ -98,16 +100,16 @@ impl<H: Host> Api<'_, H> {
         ok(&asked.page(ids)?)
     }
 
-    async fn list(&self, asked: Asked) -> Answer {
+    async fn list(&self, asked: RoutedRequest) -> ApiAnswer {
         let (schemas, question) = (self.schemas.clone(), asked.clone());
-        let all = self
-            .host
-            .run(Work::Wait, move || Ok(listed(&schemas.sync()?.registry.state(), &question)));
+        let all = self.host.run(BlockingWork::Wait, move || {
+            Ok(listed(&schemas.sync()?.registry.state(), &question))
+        });
         let all = self.readable(all.await?, |version| &version.subject).await?;
-        self.host.run(Work::Read, move || list_of(&all, &asked)).await
+        self.host.run(BlockingWork::Read, move || list_of(&all, &asked)).await
     }
 
-    async fn setting(&self, asked: &Asked) -> Answer {
+    async fn setting(&self, asked: &RoutedRequest) -> ApiAnswer {
         let (scope, is_subject) = (&asked.subject, topic_of(&asked.subject).is_some());
         if is_subject {
             self.need(Describe, scope).await?;
@@ -124,7 +126,7 @@ impl<H: Host> Api<'_, H> {
 
     /// Serializers ask this before their first record, and stop at any error. So a caller without a
     /// right gets an empty list.
-    async fn associations(&self, asked: &Asked) -> Answer {
+    async fn associations(&self, asked: &RoutedRequest) -> ApiAnswer {
         let may_read = self.rights.on_any(self.host, Describe, &[&asked.id]).await?;
         let registry = self.current().await?;
         let has = |association: &Value, field: &str| {
@@ -145,7 +147,7 @@ impl<H: Host> Api<'_, H> {
 }
 
 /// The version in a request's path, or else the latest one with the metadata in its query.
-fn named_version(state: &State, asked: &Asked) -> Result<Version, Refusal> {
+fn named_version(state: &RegistryState, asked: &RoutedRequest) -> Result<Version, RegistryRefusal> {
     let (subject, deleted) = (&asked.subject, asked.deleted());
     if let Some(which) = asked.version {
         return state.version(subject, which, deleted).cloned();
@@ -160,7 +162,7 @@ fn named_version(state: &State, asked: &Asked) -> Result<Version, Refusal> {
 }
 
 /// The versions that a list is about. A list of names gets one for each subject.
-fn listed(state: &State, asked: &Asked) -> Vec<Version> {
+fn listed(state: &RegistryState, asked: &RoutedRequest) -> Vec<Version> {
     let (prefix, deleted) = (asked.prefix(), asked.deleted());
     let is_taken = |version: &&Version| deleted.takes(version.is_deleted);
     let subjects = state.subjects(&prefix);
@@ -178,7 +180,7 @@ fn listed(state: &State, asked: &Asked) -> Vec<Version> {
     }
 }
 
-fn list_of(versions: &[Version], asked: &Asked) -> Answer {
+fn list_of(versions: &[Version], asked: &RoutedRequest) -> ApiAnswer {
     let subjects = versions.iter().map(|version| &*version.subject);
     match asked.action {
         Action::Subjects => ok(&asked.page(subjects)?),

@@ -23,13 +23,13 @@ const NAME_BYTES_MAX: usize = 1024;
 /// The rights of one caller.
 #[derive(Default)]
 pub struct Rights {
-    told: RefCell<Option<Told>>,
+    told: RefCell<Option<KnownRights>>,
     /// Held while a broker is asked, so that concurrent requests share a connection and an answer.
     asking: Mutex<()>,
 }
 
 /// What the brokers have said since a point in time.
-struct Told {
+struct KnownRights {
     since: Instant,
     is_unlimited: bool,
     names: HashMap<String, u16>,
@@ -68,7 +68,7 @@ impl Rights {
     ) -> Result<bool, Problem> {
         let allows = |bits: &u16| bits & operation.bit() != 0;
         for some in names.chunks(QUESTION_NAMES_MAX) {
-            let has_right = |told: &Told| {
+            let has_right = |told: &KnownRights| {
                 told.is_unlimited
                     || some.iter().filter_map(|name| told.names.get(*name)).any(allows)
             };
@@ -106,7 +106,7 @@ impl Rights {
         self.told.borrow_mut().take_if(|told| told.since.elapsed() >= PORT_METADATA_AGE);
     }
 
-    fn recent<T>(&self, read: impl FnOnce(&Told) -> T) -> Option<T> {
+    fn recent<T>(&self, read: impl FnOnce(&KnownRights) -> T) -> Option<T> {
         self.told
             .borrow()
             .as_ref()
@@ -120,7 +120,8 @@ impl Rights {
         let granted = Granted::of(&host.metadata(&request).await?).ok_or_else(is_behind)?;
         self.tidy();
         let mut told = self.told.borrow_mut();
-        let told = told.get_or_insert(Told { since, is_unlimited: false, names: HashMap::new() });
+        let told =
+            told.get_or_insert(KnownRights { since, is_unlimited: false, names: HashMap::new() });
         told.is_unlimited = granted.is_unlimited;
         let room = KNOWN_NAMES_MAX.saturating_sub(told.names.len());
         let named =

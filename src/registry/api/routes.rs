@@ -90,7 +90,7 @@ const ROUTES: [(&str, &str, Action); 36] = [
 
 /// A request, with the variable steps of its path.
 #[derive(Clone)]
-pub struct Asked {
+pub struct RoutedRequest {
     pub action: Action,
     /// The subject of the path, or else that of the query, as it is stored. Without either, it
     /// names the request's context.
@@ -103,9 +103,9 @@ pub struct Asked {
     parameters: Vec<(String, String)>,
 }
 
-impl Asked {
+impl RoutedRequest {
     /// Reads a request's head. `/contexts/NAME` may stand before each path.
-    pub fn new(method: &str, path: &str, query: &str) -> Result<Asked, Problem> {
+    pub fn new(method: &str, path: &str, query: &str) -> Result<RoutedRequest, Problem> {
         let in_context =
             path.strip_prefix("/contexts/").and_then(|rest| Some(rest.split_at(rest.find('/')?)));
         let (context, path) = match in_context {
@@ -121,7 +121,7 @@ impl Asked {
         let parameters = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         let (subject, id, namespace) = Default::default();
         let mut asked =
-            Asked { action, subject, id, namespace, version: None, context, parameters };
+            RoutedRequest { action, subject, id, namespace, version: None, context, parameters };
         for (name, step) in pattern.split('/').zip(path.split('/')) {
             match name {
                 "{subject}" => asked.subject = decoded(step)?.into(),

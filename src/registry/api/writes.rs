@@ -6,10 +6,10 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use super::access::denial;
-use super::answers::{Answer, Problem, ok};
-use super::routes::{Action, Asked, Shape};
+use super::answers::{ApiAnswer, Problem, ok};
+use super::routes::{Action, RoutedRequest, Shape};
 use super::store::commit;
-use super::{Api, Host, Work};
+use super::{Api, BlockingWork, Host};
 use crate::registry::audit::Author;
 use hutong_node::schemas::Schemas;
 use hutong_protocol::security::acl::Operation::{AlterConfigs, Delete, Describe, Write};
@@ -19,7 +19,7 @@ use hutong_schema::registry::{
 
 impl<H: Host> Api<'_, H> {
     /// Answers a request that isn't a GET.
-    pub async fn write(&self, asked: Asked, body: Vec<u8>, author: Author) -> Answer {
+    pub async fn write(&self, asked: RoutedRequest, body: Vec<u8>, author: Author) -> ApiAnswer {
         let schemas = self.schemas.clone();
         match asked.action {
             Action::LookUp => {
@@ -40,33 +40,35 @@ impl<H: Host> Api<'_, H> {
                         false => json!({ "is_compatible": messages.is_empty() }),
                     })
                 };
-                self.host.run(Work::Decide, compare).await
+                self.host.run(BlockingWork::Decide, compare).await
             }
             Action::DeleteSubject | Action::DeleteVersion => {
                 self.need(Delete, &asked.subject).await?;
-                self.host.run(Work::Decide, move || delete(&schemas, &asked, &author)).await
+                self.host.run(BlockingWork::Decide, move || delete(&schemas, &asked, &author)).await
             }
             Action::SetMode => {
                 self.need(AlterConfigs, &asked.subject).await?;
-                let mode = self
-                    .host
-                    .run(Work::Decide, move || Ok(Mode::parse(&parsed::<Value>(&body)?["mode"])?));
+                let mode = self.host.run(BlockingWork::Decide, move || {
+                    Ok(Mode::parse(&parsed::<Value>(&body)?["mode"])?)
+                });
                 let mode = mode.await?;
                 if mode == Mode::Import {
                     self.need(AlterConfigs, "").await?;
                 }
-                self.host.run(Work::Decide, move || set_mode(&schemas, &asked, mode, &author)).await
+                self.host
+                    .run(BlockingWork::Decide, move || set_mode(&schemas, &asked, mode, &author))
+                    .await
             }
             _ => {
                 self.need(AlterConfigs, &asked.subject).await?;
                 self.host
-                    .run(Work::Decide, move || configure(&schemas, &asked, &body, &author))
+                    .run(BlockingWork::Decide, move || configure(&schemas, &asked, &body, &author))
                     .await
             }
         }
     }
 
-    async fn register(&self, asked: Asked, body: Vec<u8>, author: Author) -> Answer {
+    async fn register(&self, asked: RoutedRequest, body: Vec<u8>, author: Author) -> ApiAnswer {
         let subject = asked.subject.clone();
         let (registry, version) = if self.may(Write, &subject).await? {
             let (registry, mut proposal) = self.proposal(&asked, body).await?;
@@ -85,7 +87,7 @@ impl<H: Host> Api<'_, H> {
                     )
                 })
             };
-            (registry, self.host.run(Work::Decide, register).await?)
+            (registry, self.host.run(BlockingWork::Decide, register).await?)
         } else {
             // Serializers register each schema that theirs imports, also if it is there already.
             let found = self.look_up(&asked, body, Deleted::Hidden).await;
@@ -98,7 +100,7 @@ impl<H: Host> Api<'_, H> {
 
     async fn look_up(
         &self,
-        asked: &Asked,
+        asked: &RoutedRequest,
         body: Vec<u8>,
         deleted: Deleted,
     ) -> Result<(Arc<Registry>, Version), Problem> {
@@ -112,8 +114,9 @@ impl<H: Host> Api<'_, H> {
         }
         let (registry, mut proposal) = self.proposal(asked, body).await?;
         let searched = registry.clone();
-        let found =
-            self.host.run(Work::Decide, move || Ok(searched.look_up(&mut proposal, deleted)));
+        let found = self
+            .host
+            .run(BlockingWork::Decide, move || Ok(searched.look_up(&mut proposal, deleted)));
         let version = self.if_readable(&registry, &asked.subject, found.await?).await?;
         Ok((registry, version))
     }
@@ -122,12 +125,12 @@ impl<H: Host> Api<'_, H> {
     /// allowed to read its references, or it could get at any schema by referring to it.
     async fn proposal(
         &self,
-        asked: &Asked,
+        asked: &RoutedRequest,
         body: Vec<u8>,
     ) -> Result<(Arc<Registry>, Proposal), Problem> {
         let (schemas, subject, normalize) =
             (self.schemas.clone(), asked.subject.clone(), asked.has("normalize"));
-        let read = self.host.run(Work::Wait, move || {
+        let read = self.host.run(BlockingWork::Wait, move || {
             let proposal = Proposal::new(&subject, parsed(&body)?, normalize)?;
             Ok((schemas.sync()?.registry, proposal))
         });
@@ -143,7 +146,7 @@ impl<H: Host> Api<'_, H> {
     }
 }
 
-fn delete(schemas: &Schemas, asked: &Asked, author: &Author) -> Answer {
+fn delete(schemas: &Schemas, asked: &RoutedRequest, author: &Author) -> ApiAnswer {
     let (subject, deletion) = (&asked.subject, asked.deletion());
     let how = if deletion == Deletion::Permanent { ", permanently" } else { "" };
     if asked.action == Action::DeleteSubject {
@@ -165,7 +168,7 @@ fn delete(schemas: &Schemas, asked: &Asked, author: &Author) -> Answer {
     ok(&commit(schemas, author, decide, words)?)
 }
 
-fn set_mode(schemas: &Schemas, asked: &Asked, mode: Mode, author: &Author) -> Answer {
+fn set_mode(schemas: &Schemas, asked: &RoutedRequest, mode: Mode, author: &Author) -> ApiAnswer {
     let (scope, new) = (&asked.subject, json!({ "mode": mode }));
     let decide = |registry: &Registry, lineage: &Lineage| {
         registry.state().set_mode(scope, mode, asked.has("force"), lineage)
@@ -175,7 +178,7 @@ fn set_mode(schemas: &Schemas, asked: &Asked, mode: Mode, author: &Author) -> An
 }
 
 /// Changes or removes the settings about compatibility, or removes a mode.
-fn configure(schemas: &Schemas, asked: &Asked, body: &[u8], author: &Author) -> Answer {
+fn configure(schemas: &Schemas, asked: &RoutedRequest, body: &[u8], author: &Author) -> ApiAnswer {
     let scope = &asked.subject;
     match asked.action {
         Action::SetConfig => {

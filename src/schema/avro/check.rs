@@ -3,13 +3,13 @@
 //! Each value that is visited takes at least one byte, so the time grows with the content's size
 //! alone. Logical types aren't checked.
 
-use super::input::{Input, Result, Step, deeper, mismatch, within};
+use super::input::{Input, PathStep, Result, deeper, mismatch, within};
 use super::limits::EMPTY_ITEMS_MAX;
-use super::types::{Kind, Record, Type, TypeId};
+use super::types::{RecordType, Type, TypeId, TypeKind};
 
 pub fn check(types: &[Type], root: TypeId, content: &[u8]) -> Result<()> {
     // If the whole schema is `bytes`, Confluent's serializers write them without a length.
-    if matches!(types[root].kind, Kind::Bytes(_)) {
+    if matches!(types[root].kind, TypeKind::Bytes(_)) {
         return Ok(());
     }
     let mut checker = Checker { types, input: Input { rest: content } };
@@ -36,20 +36,22 @@ impl Checker<'_> {
     fn value(&mut self, id: TypeId, depth: usize) -> Result<()> {
         let input = &mut self.input;
         match &self.types[id].kind {
-            Kind::Null => Ok(()),
-            Kind::Boolean => input.boolean().map(drop),
-            Kind::Int => input.int().map(drop),
-            Kind::Long => input.long().map(drop),
-            Kind::Float => input.take(4).map(drop),
-            Kind::Double => input.take(8).map(drop),
-            Kind::String => input.skip_text(),
-            Kind::Bytes(_) => input.bytes().map(drop),
-            Kind::Fixed(size, _) => input.take(*size).map(drop),
-            Kind::Enum(of_enum) => input.choice(of_enum.symbols.len(), "enum's symbol").map(drop),
-            Kind::Union(branches) => self.union(branches, deeper(depth)?),
-            Kind::Array(items) => self.array(*items, deeper(depth)?),
-            Kind::Map(values) => self.map(*values, deeper(depth)?),
-            Kind::Record(record) => self.record(record, deeper(depth)?),
+            TypeKind::Null => Ok(()),
+            TypeKind::Boolean => input.boolean().map(drop),
+            TypeKind::Int => input.int().map(drop),
+            TypeKind::Long => input.long().map(drop),
+            TypeKind::Float => input.take(4).map(drop),
+            TypeKind::Double => input.take(8).map(drop),
+            TypeKind::String => input.skip_text(),
+            TypeKind::Bytes(_) => input.bytes().map(drop),
+            TypeKind::Fixed(size, _) => input.take(*size).map(drop),
+            TypeKind::Enum(of_enum) => {
+                input.choice(of_enum.symbols.len(), "enum's symbol").map(drop)
+            }
+            TypeKind::Union(branches) => self.union(branches, deeper(depth)?),
+            TypeKind::Array(items) => self.array(*items, deeper(depth)?),
+            TypeKind::Map(values) => self.map(*values, deeper(depth)?),
+            TypeKind::Record(record) => self.record(record, deeper(depth)?),
         }
     }
 
@@ -58,9 +60,9 @@ impl Checker<'_> {
         self.value(branches[index], depth)
     }
 
-    fn record(&mut self, record: &Record, depth: usize) -> Result<()> {
+    fn record(&mut self, record: &RecordType, depth: usize) -> Result<()> {
         for field in &record.written {
-            let name = || Step::Name(record.field_name(field.position));
+            let name = || PathStep::Name(record.field_name(field.position));
             self.value(field.of_type, depth).map_err(|inner| within(name(), inner))?;
         }
         Ok(())
@@ -75,7 +77,8 @@ impl Checker<'_> {
                 check_empty_items(count)?;
             } else {
                 for index in indexes {
-                    self.value(items, depth).map_err(|inner| within(Step::Index(index), inner))?;
+                    self.value(items, depth)
+                        .map_err(|inner| within(PathStep::Index(index), inner))?;
                 }
             }
             self.input.end_block(block)?;
@@ -87,7 +90,7 @@ impl Checker<'_> {
         while let Some(block) = self.input.block()? {
             for _ in 0..block.count {
                 let key = self.input.text()?;
-                self.value(values, depth).map_err(|inner| within(Step::Name(key), inner))?;
+                self.value(values, depth).map_err(|inner| within(PathStep::Name(key), inner))?;
             }
             self.input.end_block(block)?;
         }

@@ -4,7 +4,7 @@
 use rustc_hash::FxHashMap;
 
 use super::limits::COMPARISON_DEPTH_MAX;
-use super::types::{Field, Kind, Record, Type, TypeId};
+use super::types::{Field, RecordType, Type, TypeId, TypeKind};
 use crate::limits::COMPARISON_STEPS_MAX;
 
 /// A step handles so many bytes of a name.
@@ -12,14 +12,14 @@ const BYTES_PER_STEP: usize = 256;
 
 /// A type of the reader, and the type of the writer that it must read.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Pair {
+pub struct TypePair {
     pub reader: TypeId,
     pub writer: TypeId,
 }
 
 /// A reason why a pair is incompatible. A `position` is that of a field in the reader's record.
 #[derive(Clone, Copy)]
-pub enum Fault {
+pub enum Incompatibility {
     Type,
     Name,
     Size,
@@ -31,10 +31,10 @@ pub enum Fault {
     /// The types of a field are incompatible.
     InField {
         position: usize,
-        pair: Pair,
+        pair: TypePair,
     },
     /// The items, the values or the branches are incompatible.
-    Inside(Pair),
+    Inside(TypePair),
 }
 
 /// Why a comparison ended early.
@@ -49,9 +49,9 @@ pub enum Stop {
 }
 
 /// The faults of each pair that was compared.
-pub type Faults = FxHashMap<Pair, Vec<Fault>>;
+pub type Faults = FxHashMap<TypePair, Vec<Incompatibility>>;
 
-pub fn compare(reader: &[Type], writer: &[Type], root: Pair) -> Result<Faults, Stop> {
+pub fn compare(reader: &[Type], writer: &[Type], root: TypePair) -> Result<Faults, Stop> {
     let attempt = |steps_left, skips_other_names| {
         let faults = Faults::default();
         let mut comparison = Comparison { reader, writer, faults, steps_left, skips_other_names };
@@ -85,7 +85,7 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    fn is_compatible(&mut self, pair: Pair, depth: usize) -> Result<bool, Stop> {
+    fn is_compatible(&mut self, pair: TypePair, depth: usize) -> Result<bool, Stop> {
         self.spend(1)?;
         if let Some(faults) = self.faults.get(&pair) {
             return Ok(faults.is_empty());
@@ -105,23 +105,26 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    fn faults_of(&mut self, pair: Pair, depth: usize) -> Result<Vec<Fault>, Stop> {
+    fn faults_of(&mut self, pair: TypePair, depth: usize) -> Result<Vec<Incompatibility>, Stop> {
         let (reader, writer) = (&self.reader[pair.reader], &self.writer[pair.writer]);
         let mut faults = Vec::new();
         if reader.kind.word() == writer.kind.word() && !names_match(reader, writer) {
-            faults.push(Fault::Name);
+            faults.push(Incompatibility::Name);
         }
         match (&reader.kind, &writer.kind) {
-            (_, Kind::Union(branches)) => {
+            (_, TypeKind::Union(branches)) => {
                 for branch in branches {
-                    faults.extend(self.inside(Pair { writer: *branch, ..pair }, depth)?);
+                    faults.extend(self.inside(TypePair { writer: *branch, ..pair }, depth)?);
                 }
             }
-            (Kind::Union(branches), _) => faults.extend(self.any(branches, pair.writer, depth)?),
-            (Kind::Array(reader), Kind::Array(writer)) | (Kind::Map(reader), Kind::Map(writer)) => {
-                faults.extend(self.inside(Pair { reader: *reader, writer: *writer }, depth)?);
+            (TypeKind::Union(branches), _) => {
+                faults.extend(self.any(branches, pair.writer, depth)?)
             }
-            (Kind::Record(reader), Kind::Record(writer)) => {
+            (TypeKind::Array(reader), TypeKind::Array(writer))
+            | (TypeKind::Map(reader), TypeKind::Map(writer)) => {
+                faults.extend(self.inside(TypePair { reader: *reader, writer: *writer }, depth)?);
+            }
+            (TypeKind::Record(reader), TypeKind::Record(writer)) => {
                 self.fields(pair.reader, reader, writer, depth, &mut faults)?;
             }
             (reader, writer) => faults.extend(self.leaves(reader, writer)?),
@@ -129,29 +132,33 @@ impl Comparison<'_> {
         Ok(faults)
     }
 
-    fn leaves(&mut self, reader: &Kind, writer: &Kind) -> Result<Option<Fault>, Stop> {
+    fn leaves(
+        &mut self,
+        reader: &TypeKind,
+        writer: &TypeKind,
+    ) -> Result<Option<Incompatibility>, Stop> {
         Ok(match (reader, writer) {
-            (Kind::Enum(reader), Kind::Enum(writer)) => {
+            (TypeKind::Enum(reader), TypeKind::Enum(writer)) => {
                 self.spend(name_steps(writer.symbols.iter()))?;
                 let default = reader.default.as_ref();
                 let has_default = default.is_some_and(|symbol| reader.symbols.contains(symbol));
                 (!has_default && !writer.symbols.is_subset(&reader.symbols))
-                    .then_some(Fault::Symbols)
+                    .then_some(Incompatibility::Symbols)
             }
-            (Kind::Fixed(reader, _), Kind::Fixed(writer, _)) => {
-                (reader != writer).then_some(Fault::Size)
+            (TypeKind::Fixed(reader, _), TypeKind::Fixed(writer, _)) => {
+                (reader != writer).then_some(Incompatibility::Size)
             }
-            (Kind::Long, Kind::Int)
-            | (Kind::Float, Kind::Int | Kind::Long)
-            | (Kind::Double, Kind::Int | Kind::Long | Kind::Float)
-            | (Kind::String, Kind::Bytes(_))
-            | (Kind::Bytes(_), Kind::String) => None,
-            _ => (reader.word() != writer.word()).then_some(Fault::Type),
+            (TypeKind::Long, TypeKind::Int)
+            | (TypeKind::Float, TypeKind::Int | TypeKind::Long)
+            | (TypeKind::Double, TypeKind::Int | TypeKind::Long | TypeKind::Float)
+            | (TypeKind::String, TypeKind::Bytes(_))
+            | (TypeKind::Bytes(_), TypeKind::String) => None,
+            _ => (reader.word() != writer.word()).then_some(Incompatibility::Type),
         })
     }
 
-    fn inside(&mut self, pair: Pair, depth: usize) -> Result<Option<Fault>, Stop> {
-        Ok((!self.is_compatible(pair, depth)?).then_some(Fault::Inside(pair)))
+    fn inside(&mut self, pair: TypePair, depth: usize) -> Result<Option<Incompatibility>, Stop> {
+        Ok((!self.is_compatible(pair, depth)?).then_some(Incompatibility::Inside(pair)))
     }
 
     /// Looks for a branch of the reader that can read the writer's type.
@@ -160,10 +167,10 @@ impl Comparison<'_> {
         branches: &[TypeId],
         writer: TypeId,
         depth: usize,
-    ) -> Result<Option<Fault>, Stop> {
-        let mut fault = Fault::NoBranch;
+    ) -> Result<Option<Incompatibility>, Stop> {
+        let mut fault = Incompatibility::NoBranch;
         for reader in branches {
-            let pair = Pair { reader: *reader, writer };
+            let pair = TypePair { reader: *reader, writer };
             let (reader, writer) = (&self.reader[pair.reader], &self.writer[pair.writer]);
             let is_namesake = names_match(reader, writer);
             if self.skips_other_names && !is_namesake {
@@ -172,7 +179,7 @@ impl Comparison<'_> {
                 return Ok(None);
             } else if is_namesake && reader.kind.word() == writer.kind.word() {
                 // This branch was meant to read the type, so its faults tell what to change.
-                fault = Fault::Inside(pair);
+                fault = Incompatibility::Inside(pair);
             }
         }
         Ok(Some(fault))
@@ -181,10 +188,10 @@ impl Comparison<'_> {
     fn fields(
         &mut self,
         reader_id: TypeId,
-        reader: &Record,
-        writer: &Record,
+        reader: &RecordType,
+        writer: &RecordType,
         depth: usize,
-        faults: &mut Vec<Fault>,
+        faults: &mut Vec<Incompatibility>,
     ) -> Result<(), Stop> {
         for (position, (name, field)) in reader.fields.iter().enumerate() {
             let names = || std::iter::once(name).chain(&field.aliases);
@@ -193,12 +200,14 @@ impl Comparison<'_> {
             match (matches.next(), matches.next()) {
                 (Some(_), Some(_)) => return Err(Stop::Ambiguous { reader: reader_id, position }),
                 (Some(Field { of_type, .. }), None) => {
-                    let pair = Pair { reader: field.of_type, writer: *of_type };
+                    let pair = TypePair { reader: field.of_type, writer: *of_type };
                     if !self.is_compatible(pair, depth)? {
-                        faults.push(Fault::InField { position, pair });
+                        faults.push(Incompatibility::InField { position, pair });
                     }
                 }
-                (None, _) if field.default.is_none() => faults.push(Fault::NoDefault { position }),
+                (None, _) if field.default.is_none() => {
+                    faults.push(Incompatibility::NoDefault { position })
+                }
                 (None, _) => {}
             }
         }

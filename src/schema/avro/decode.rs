@@ -10,11 +10,11 @@ use uuid::Uuid;
 
 use super::check::check_empty_items;
 use super::encode::{self, Shape};
-use super::input::{Input, Result, Step, deeper, mismatch, within};
+use super::input::{Input, PathStep, Result, deeper, mismatch, within};
 use super::limits::{DECIMAL_BYTES_MAX, EXTRA_STEPS_MAX};
 use super::logical::{DURATION_PARTS, Meaning, decimal_text, to_hex};
 use super::syntax::read_value;
-use super::types::{Kind, Record, Type, TypeId, tagged_branch};
+use super::types::{RecordType, Type, TypeId, TypeKind, tagged_branch};
 use crate::limits::CONVERTED_BYTES_MAX;
 
 /// So many branches of a union are looked at in one step.
@@ -27,7 +27,7 @@ pub fn to_json(types: &[Type], root: TypeId, content: &[u8]) -> Result<Vec<u8>> 
     match types[root].kind {
         // If the whole schema is `bytes`, Confluent's serializers write them without a length.
         // Other serializers do write a length before a decimal.
-        Kind::Bytes(meaning) if meaning == Meaning::None || !has_length(content) => {
+        TypeKind::Bytes(meaning) if meaning == Meaning::None || !has_length(content) => {
             decoder.bytes(content, meaning)?;
         }
         _ => decoder.value(root, 0).and_then(|()| decoder.input.end())?,
@@ -51,29 +51,33 @@ struct Decoder<'a> {
 impl Decoder<'_> {
     fn value(&mut self, id: TypeId, depth: usize) -> Result<()> {
         match &self.types[id].kind {
-            Kind::Union(branches) => self.union(branches, deeper(depth)?),
-            Kind::Array(items) => self.array(*items, deeper(depth)?),
-            Kind::Map(values) => self.map(*values, deeper(depth)?),
-            Kind::Record(record) => self.record(record, deeper(depth)?),
+            TypeKind::Union(branches) => self.union(branches, deeper(depth)?),
+            TypeKind::Array(items) => self.array(*items, deeper(depth)?),
+            TypeKind::Map(values) => self.map(*values, deeper(depth)?),
+            TypeKind::Record(record) => self.record(record, deeper(depth)?),
             other => self.leaf(other),
         }
     }
 
     /// It is no part of `value`, so that its variables take no stack during the recursion.
-    fn leaf(&mut self, kind: &Kind) -> Result<()> {
+    fn leaf(&mut self, kind: &TypeKind) -> Result<()> {
         let input = &mut self.input;
         match kind {
-            Kind::Boolean => input.boolean().and_then(|value| self.scalar(value)),
-            Kind::Int => input.int().and_then(|number| self.scalar(number)),
-            Kind::Long => input.long().and_then(|number| self.scalar(number)),
-            Kind::Float => input.array().and_then(|bytes| self.float(f32::from_le_bytes(bytes))),
-            Kind::Double => input.array().and_then(|bytes| self.float(f64::from_le_bytes(bytes))),
-            Kind::String => input.text().and_then(|text| self.scalar(text)),
-            Kind::Bytes(meaning) => input.bytes().and_then(|bytes| self.bytes(bytes, *meaning)),
-            Kind::Fixed(size, meaning) => {
+            TypeKind::Boolean => input.boolean().and_then(|value| self.scalar(value)),
+            TypeKind::Int => input.int().and_then(|number| self.scalar(number)),
+            TypeKind::Long => input.long().and_then(|number| self.scalar(number)),
+            TypeKind::Float => {
+                input.array().and_then(|bytes| self.float(f32::from_le_bytes(bytes)))
+            }
+            TypeKind::Double => {
+                input.array().and_then(|bytes| self.float(f64::from_le_bytes(bytes)))
+            }
+            TypeKind::String => input.text().and_then(|text| self.scalar(text)),
+            TypeKind::Bytes(meaning) => input.bytes().and_then(|bytes| self.bytes(bytes, *meaning)),
+            TypeKind::Fixed(size, meaning) => {
                 input.take(*size).and_then(|bytes| self.bytes(bytes, *meaning))
             }
-            Kind::Enum(of_enum) => {
+            TypeKind::Enum(of_enum) => {
                 let index = input.choice(of_enum.symbols.len(), "enum's symbol")?;
                 self.scalar(&of_enum.symbols[index])
             }
@@ -109,7 +113,8 @@ impl Decoder<'_> {
         let Some(shape) = Shape::of_text(text) else { return Some(true) };
         self.steps_left = self.steps_left.checked_sub(branches.len() / BRANCHES_PER_STEP)?;
         // Most unions are a null and one other type, and need no trial.
-        let is_hex = matches!(types[branches[index]].kind, Kind::Bytes(_) | Kind::Fixed(..));
+        let is_hex =
+            matches!(types[branches[index]].kind, TypeKind::Bytes(_) | TypeKind::Fixed(..));
         let later = if is_hex { &branches[index + 1..] } else { &[] };
         let mut preferred = branches[..index].iter().chain(later);
         let has_rival = preferred.any(|other| shape.suits(&types[*other].kind));
@@ -123,7 +128,7 @@ impl Decoder<'_> {
         Some(encode::plain_branch(types, branches, &json, depth, &mut self.steps_left)? == index)
     }
 
-    fn record(&mut self, record: &Record, depth: usize) -> Result<()> {
+    fn record(&mut self, record: &RecordType, depth: usize) -> Result<()> {
         self.put("{")?;
         for (name, field) in &record.fields {
             self.member(name, field.of_type, depth)?;
@@ -134,7 +139,7 @@ impl Decoder<'_> {
     fn member(&mut self, name: &str, id: TypeId, depth: usize) -> Result<()> {
         self.scalar(name)?;
         self.put(":")?;
-        self.value(id, depth).map_err(|inner| within(Step::Name(name), inner))?;
+        self.value(id, depth).map_err(|inner| within(PathStep::Name(name), inner))?;
         self.put(",")
     }
 
@@ -148,7 +153,7 @@ impl Decoder<'_> {
                 check_empty_items(count)?;
             }
             for index in indexes {
-                self.value(items, depth).map_err(|inner| within(Step::Index(index), inner))?;
+                self.value(items, depth).map_err(|inner| within(PathStep::Index(index), inner))?;
                 self.put(",")?;
             }
             self.input.end_block(block)?;

@@ -8,12 +8,12 @@ use hutong_protocol::kafka::varint::put_signed;
 use hutong_protocol::model::words::nearest;
 
 use super::check::check_empty_items;
-use super::input::{Result, Step, deeper, mismatch, too_deep, within};
+use super::input::{PathStep, Result, deeper, mismatch, too_deep, within};
 use super::limits::EXTRA_STEPS_MAX;
 use super::logical::Meaning;
-use super::scalars::{self, Origin, put_with_length};
-use super::syntax::{Json, Members, Unreadable, is_integer, quote, read_value};
-use super::types::{Field, Kind, Record, Type, TypeId, some_of, tagged_branch};
+use super::scalars::{self, JsonAuthor, put_with_length};
+use super::syntax::{Json, ObjectMembers, Unreadable, is_integer, quote, read_value};
+use super::types::{Field, RecordType, Type, TypeId, TypeKind, some_of, tagged_branch};
 use crate::limits::CONVERTED_BYTES_MAX;
 
 /// A step handles so many bytes of a string.
@@ -32,8 +32,8 @@ pub fn from_json(types: &[Type], root: TypeId, json: &[u8]) -> Result<Vec<u8>> {
     // Beyond those that `decode` may have used, the steps grow with the text.
     let steps_left = 2 * EXTRA_STEPS_MAX + 4 * text.len();
     let mut encoder = Encoder { types, out: Vec::new(), steps_left, is_exhausted: false };
-    encoder.value(root, &json, Place { depth: 0, origin: Origin::User })?;
-    if matches!(types[root].kind, Kind::Bytes(Meaning::None)) {
+    encoder.value(root, &json, ValuePath { depth: 0, origin: JsonAuthor::User })?;
+    if matches!(types[root].kind, TypeKind::Bytes(Meaning::None)) {
         // Confluent's deserializers expect no length if the whole schema is `bytes`.
         let length_bytes = 1 + encoder.out.iter().take_while(|byte| **byte >= 0x80).count();
         encoder.out.drain(..length_bytes);
@@ -52,7 +52,7 @@ pub fn plain_branch(
 ) -> Option<usize> {
     let mut encoder =
         Encoder { types, out: Vec::new(), steps_left: *steps_left, is_exhausted: false };
-    let choice = encoder.union(branches, json, Place { depth, origin: Origin::User });
+    let choice = encoder.union(branches, json, ValuePath { depth, origin: JsonAuthor::User });
     *steps_left = encoder.steps_left;
     choice.ok().filter(|choice| !choice.is_tagged).map(|choice| choice.index)
 }
@@ -76,18 +76,18 @@ impl Shape {
     }
 
     /// Whether `decode` writes some value of a kind in this shape.
-    pub fn suits(self, kind: &Kind) -> bool {
+    pub fn suits(self, kind: &TypeKind) -> bool {
         match kind {
-            Kind::Int | Kind::Long => self == Shape::Number,
-            Kind::Float | Kind::Double => self != Shape::Object,
-            Kind::Map(_) | Kind::Record(_) | Kind::Fixed(_, Meaning::Duration) => {
+            TypeKind::Int | TypeKind::Long => self == Shape::Number,
+            TypeKind::Float | TypeKind::Double => self != Shape::Object,
+            TypeKind::Map(_) | TypeKind::Record(_) | TypeKind::Fixed(_, Meaning::Duration) => {
                 self == Shape::Object
             }
-            Kind::String | Kind::Enum(_) | Kind::Bytes(_) | Kind::Fixed(..) => {
+            TypeKind::String | TypeKind::Enum(_) | TypeKind::Bytes(_) | TypeKind::Fixed(..) => {
                 self == Shape::String
             }
-            Kind::Union(_) => true,
-            Kind::Null | Kind::Boolean | Kind::Array(_) => false,
+            TypeKind::Union(_) => true,
+            TypeKind::Null | TypeKind::Boolean | TypeKind::Array(_) => false,
         }
     }
 }
@@ -104,20 +104,20 @@ enum Fit {
 
 /// Where a value stands.
 #[derive(Clone, Copy)]
-struct Place {
+struct ValuePath {
     depth: usize,
-    origin: Origin,
+    origin: JsonAuthor,
 }
 
-impl Place {
-    fn inside(self) -> Result<Place> {
-        Ok(Place { depth: deeper(self.depth)?, ..self })
+impl ValuePath {
+    fn inside(self) -> Result<ValuePath> {
+        Ok(ValuePath { depth: deeper(self.depth)?, ..self })
     }
 }
 
 /// A branch that a union's value is encoded as.
 #[derive(Clone, Copy)]
-struct Choice {
+struct UnionBranch {
     index: usize,
     is_tagged: bool,
 }
@@ -131,16 +131,20 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    fn value(&mut self, id: TypeId, json: &Json<'_>, place: Place) -> Result<()> {
+    fn value(&mut self, id: TypeId, json: &Json<'_>, place: ValuePath) -> Result<()> {
         let own = &self.types[id];
         let text = if let Json::String(text) | Json::Number(text) = json { text.len() } else { 0 };
         // A string's attributes are searched for its logical type.
         self.spend(1 + (text + own.attributes.len()) / BYTES_PER_STEP)?;
         match (&own.kind, json) {
-            (Kind::Union(branches), _) => self.union(branches, json, place.inside()?).map(drop),
-            (Kind::Array(inner), Json::Array(items)) => self.array(*inner, items, place.inside()?),
-            (Kind::Map(inner), Json::Object(members)) => self.map(*inner, members, place.inside()?),
-            (Kind::Record(record), Json::Object(members)) => {
+            (TypeKind::Union(branches), _) => self.union(branches, json, place.inside()?).map(drop),
+            (TypeKind::Array(inner), Json::Array(items)) => {
+                self.array(*inner, items, place.inside()?)
+            }
+            (TypeKind::Map(inner), Json::Object(members)) => {
+                self.map(*inner, members, place.inside()?)
+            }
+            (TypeKind::Record(record), Json::Object(members)) => {
                 self.record(own, record, members, place.inside()?)
             }
             _ => scalars::put(&mut self.out, own, json, place.origin),
@@ -161,24 +165,25 @@ impl Encoder<'_> {
         }
     }
 
-    fn array(&mut self, inner: TypeId, items: &[Json<'_>], place: Place) -> Result<()> {
+    fn array(&mut self, inner: TypeId, items: &[Json<'_>], place: ValuePath) -> Result<()> {
         if self.types[inner].is_empty {
             check_empty_items(items.len() as u64)?;
         }
         self.begin_block(items.len());
         for (index, item) in (0..).zip(items) {
-            self.value(inner, item, place).map_err(|inner| within(Step::Index(index), inner))?;
+            self.value(inner, item, place)
+                .map_err(|inner| within(PathStep::Index(index), inner))?;
         }
         self.out.push(0);
         Ok(())
     }
 
-    fn map(&mut self, inner: TypeId, members: &Members<'_>, place: Place) -> Result<()> {
+    fn map(&mut self, inner: TypeId, members: &ObjectMembers<'_>, place: ValuePath) -> Result<()> {
         self.begin_block(members.len());
         for (key, value) in members {
             self.spend(key.len() / BYTES_PER_STEP)?;
             put_with_length(&mut self.out, key.as_bytes());
-            self.value(inner, value, place).map_err(|inner| within(Step::Name(key), inner))?;
+            self.value(inner, value, place).map_err(|inner| within(PathStep::Name(key), inner))?;
         }
         self.out.push(0);
         Ok(())
@@ -193,9 +198,9 @@ impl Encoder<'_> {
     fn record(
         &mut self,
         own: &Type,
-        record: &Record,
-        members: &Members<'_>,
-        place: Place,
+        record: &RecordType,
+        members: &ObjectMembers<'_>,
+        place: ValuePath,
     ) -> Result<()> {
         let values = self.by_position(own, record, members, place.origin)?;
         for ((name, field), value) in record.fields.iter().zip(values) {
@@ -203,7 +208,7 @@ impl Encoder<'_> {
                 Some(value) => self.value(field.of_type, value, place),
                 None => self.missing(field, place),
             };
-            result.map_err(|inner| within(Step::Name(name), inner))?;
+            result.map_err(|inner| within(PathStep::Name(name), inner))?;
         }
         Ok(())
     }
@@ -212,9 +217,9 @@ impl Encoder<'_> {
     fn by_position<'b>(
         &mut self,
         own: &Type,
-        record: &Record,
-        members: &'b Members<'b>,
-        origin: Origin,
+        record: &RecordType,
+        members: &'b ObjectMembers<'b>,
+        origin: JsonAuthor,
     ) -> Result<Vec<Option<&'b Json<'b>>>> {
         self.spend(record.fields.len() / BYTES_PER_STEP + key_steps(members))?;
         let mut values = vec![None; record.fields.len()];
@@ -223,15 +228,15 @@ impl Encoder<'_> {
                 Some(at) if values[at].replace(value).is_some() => {
                     mismatch("the field is given twice: remove one")
                 }
-                None if origin == Origin::User => self.unknown_field(own, record, key),
+                None if origin == JsonAuthor::User => self.unknown_field(own, record, key),
                 _ => Ok(()),
             };
-            result.map_err(|inner| within(Step::Name(key), inner))?;
+            result.map_err(|inner| within(PathStep::Name(key), inner))?;
         }
         Ok(values)
     }
 
-    fn unknown_field(&mut self, own: &Type, record: &Record, key: &str) -> Result<()> {
+    fn unknown_field(&mut self, own: &Type, record: &RecordType, key: &str) -> Result<()> {
         let names = || record.fields.keys().map(String::as_str);
         let mut similar = None;
         if key.len() <= MISSPELT_BYTES_MAX {
@@ -245,7 +250,7 @@ impl Encoder<'_> {
         })
     }
 
-    fn missing(&mut self, field: &Field, place: Place) -> Result<()> {
+    fn missing(&mut self, field: &Field, place: ValuePath) -> Result<()> {
         let Some(default) = &field.default else {
             return match self.value(field.of_type, &Json::Null, place) {
                 Err(_) if !self.is_exhausted => {
@@ -254,7 +259,8 @@ impl Encoder<'_> {
                 result => result,
             };
         };
-        match self.value(field.of_type, default, Place { origin: Origin::Default, ..place }) {
+        match self.value(field.of_type, default, ValuePath { origin: JsonAuthor::Default, ..place })
+        {
             Err(_) if !self.is_exhausted => {
                 mismatch("the field is missing, and its default doesn't fit: give it a value")
             }
@@ -262,7 +268,12 @@ impl Encoder<'_> {
         }
     }
 
-    fn union(&mut self, branches: &[TypeId], json: &Json<'_>, place: Place) -> Result<Choice> {
+    fn union(
+        &mut self,
+        branches: &[TypeId],
+        json: &Json<'_>,
+        place: ValuePath,
+    ) -> Result<UnionBranch> {
         let start = self.out.len();
         let mut first_error = None;
         for (choice, value) in self.candidates(branches, json, place.origin)? {
@@ -283,35 +294,36 @@ impl Encoder<'_> {
         &mut self,
         branches: &[TypeId],
         json: &'b Json<'b>,
-        origin: Origin,
-    ) -> Result<Vec<(Choice, &'b Json<'b>)>> {
+        origin: JsonAuthor,
+    ) -> Result<Vec<(UnionBranch, &'b Json<'b>)>> {
         let types = self.types;
         let mut candidates = Vec::new();
         let mut steps_per_branch = 1;
         if let Json::Object(members) = json {
             steps_per_branch += key_steps(members);
-            if let ([(tag, value)], Origin::User) = (&members[..], origin) {
+            if let ([(tag, value)], JsonAuthor::User) = (&members[..], origin) {
                 let index = tagged_branch(types, branches, tag);
-                candidates.extend(index.map(|index| (Choice { index, is_tagged: true }, value)));
+                candidates
+                    .extend(index.map(|index| (UnionBranch { index, is_tagged: true }, value)));
             }
         }
         self.spend(branches.len().saturating_mul(steps_per_branch) / 4)?;
         let fits = branches.iter().map(|branch| match fit(&types[*branch].kind, json) {
             // As the specification says, a default belongs to the first branch that takes it.
-            Fit::Loose if origin == Origin::Default => Fit::Exact,
+            Fit::Loose if origin == JsonAuthor::Default => Fit::Exact,
             other => other,
         });
         let fits: Vec<_> = fits.collect();
         for wanted in [Fit::Exact, Fit::Loose] {
             let indexes = (0..fits.len()).filter(|index| fits[*index] == wanted);
-            candidates.extend(indexes.map(|index| (Choice { index, is_tagged: false }, json)));
+            candidates.extend(indexes.map(|index| (UnionBranch { index, is_tagged: false }, json)));
         }
         Ok(candidates)
     }
 
     fn no_branch<T>(&self, branches: &[TypeId], json: &Json<'_>) -> Result<T> {
         let all = branches.iter().map(|branch| &self.types[*branch]);
-        let mut not_null = all.clone().filter(|branch| !matches!(branch.kind, Kind::Null));
+        let mut not_null = all.clone().filter(|branch| !matches!(branch.kind, TypeKind::Null));
         let expected = match (not_null.next(), not_null.next()) {
             (Some(only), None) if branches.len() == 2 => {
                 format!("null or {}", scalars::expected(only))
@@ -322,31 +334,35 @@ impl Encoder<'_> {
     }
 }
 
-fn key_steps(members: &Members<'_>) -> usize {
+fn key_steps(members: &ObjectMembers<'_>) -> usize {
     members.iter().map(|(key, _)| 1 + key.len() / BYTES_PER_STEP).sum()
 }
 
-fn fit(kind: &Kind, json: &Json<'_>) -> Fit {
+fn fit(kind: &TypeKind, json: &Json<'_>) -> Fit {
     let exact_if = |is_exact| if is_exact { Fit::Exact } else { Fit::Loose };
     match (kind, json) {
-        (Kind::Null, Json::Null) | (Kind::Boolean, Json::Bool(_)) => Fit::Exact,
-        (Kind::Array(_), Json::Array(_)) | (Kind::Union(_), _) => Fit::Exact,
-        (Kind::Int | Kind::Long, Json::Number(_)) => Fit::Exact,
-        (Kind::Double, Json::Number(text)) => exact_if(!is_integer(text)),
-        (Kind::Float, Json::Number(text)) => exact_if(!is_integer(text) && float_holds(text)),
-        (Kind::Bytes(meaning) | Kind::Fixed(_, meaning), Json::Number(_)) => match meaning {
-            Meaning::Decimal { .. } | Meaning::BigDecimal => Fit::Loose,
-            _ => Fit::None,
-        },
+        (TypeKind::Null, Json::Null) | (TypeKind::Boolean, Json::Bool(_)) => Fit::Exact,
+        (TypeKind::Array(_), Json::Array(_)) | (TypeKind::Union(_), _) => Fit::Exact,
+        (TypeKind::Int | TypeKind::Long, Json::Number(_)) => Fit::Exact,
+        (TypeKind::Double, Json::Number(text)) => exact_if(!is_integer(text)),
+        (TypeKind::Float, Json::Number(text)) => exact_if(!is_integer(text) && float_holds(text)),
+        (TypeKind::Bytes(meaning) | TypeKind::Fixed(_, meaning), Json::Number(_)) => {
+            match meaning {
+                Meaning::Decimal { .. } | Meaning::BigDecimal => Fit::Loose,
+                _ => Fit::None,
+            }
+        }
         // A record that lacks some of the names fails, but its error may be the one to report.
-        (Kind::Record(record), Json::Object(members)) => {
+        (TypeKind::Record(record), Json::Object(members)) => {
             exact_if(members.iter().all(|(key, _)| record.fields.contains_key(&**key)))
         }
         (_, Json::Object(_)) if Shape::Object.suits(kind) => Fit::Exact,
         // A default is a string also for a duration.
-        (Kind::Fixed(_, Meaning::Duration), Json::String(_)) => Fit::Loose,
+        (TypeKind::Fixed(_, Meaning::Duration), Json::String(_)) => Fit::Loose,
         // A word such as "cafe" is text, although it could be read as hex.
-        (Kind::Bytes(Meaning::None) | Kind::Fixed(_, Meaning::None), Json::String(_)) => Fit::Loose,
+        (TypeKind::Bytes(Meaning::None) | TypeKind::Fixed(_, Meaning::None), Json::String(_)) => {
+            Fit::Loose
+        }
         (_, Json::String(_)) if Shape::String.suits(kind) => Fit::Exact,
         _ => Fit::None,
     }

@@ -3,16 +3,16 @@
 
 use rustc_hash::FxHashSet;
 
-use super::compare::{Fault, Faults, Pair, Stop, compare};
+use super::compare::{Faults, Incompatibility, Stop, TypePair, compare};
 use super::syntax::{quote, shorten};
-use super::types::{Kind, Type, TypeId, some_of};
+use super::types::{Type, TypeId, TypeKind, some_of};
 use crate::limits::{COMPARISON_STEPS_MAX, DIFFERENCES_MAX};
 use crate::terms::Difference;
 
 /// A longer path loses its start.
 const PATH_CHARS_MAX: usize = 200;
 
-pub fn differences(reader: &[Type], writer: &[Type], root: Pair) -> Vec<Difference> {
+pub fn differences(reader: &[Type], writer: &[Type], root: TypePair) -> Vec<Difference> {
     match compare(reader, writer, root) {
         Ok(faults) => Explainer { reader, writer }.all(&faults, root),
         Err(Stop::Ambiguous { reader: id, position }) => {
@@ -42,7 +42,7 @@ struct Explainer<'a> {
 
 impl Explainer<'_> {
     /// Goes through the faults in the order of the fields. A named type is explained only once.
-    fn all(&self, faults: &Faults, root: Pair) -> Vec<Difference> {
+    fn all(&self, faults: &Faults, root: TypePair) -> Vec<Difference> {
         let mut differences = Vec::new();
         let mut explained = FxHashSet::from_iter([root]);
         let mut stack = vec![(root, String::new(), faults[&root].iter())];
@@ -55,7 +55,7 @@ impl Explainer<'_> {
             };
             let path = self.path_of(*fault, *pair, path);
             match *fault {
-                Fault::InField { pair: inner, .. } | Fault::Inside(inner) => {
+                Incompatibility::InField { pair: inner, .. } | Incompatibility::Inside(inner) => {
                     // Fields share the primitive types, but each one is a difference of its own.
                     if self.reader[inner.reader].named.is_none() || explained.insert(inner) {
                         stack.push((inner, path, faults[&inner].iter()));
@@ -68,15 +68,22 @@ impl Explainer<'_> {
     }
 
     /// A path such as `items[].price`, or `labels{}` for the values of a map.
-    fn path_of(&self, fault: Fault, pair: Pair, outer: &str) -> String {
+    fn path_of(&self, fault: Incompatibility, pair: TypePair, outer: &str) -> String {
         let (reader, writer) = (&self.reader[pair.reader], &self.writer[pair.writer]);
         let path = match (fault, &reader.kind, &writer.kind) {
-            (Fault::NoDefault { position } | Fault::InField { position, .. }, ..) => {
+            (
+                Incompatibility::NoDefault { position } | Incompatibility::InField { position, .. },
+                ..,
+            ) => {
                 let dot = if outer.is_empty() { "" } else { "." };
                 format!("{outer}{dot}{}", shorten(field_name(reader, position)))
             }
-            (Fault::Inside(_), Kind::Array(_), Kind::Array(_)) => format!("{outer}[]"),
-            (Fault::Inside(_), Kind::Map(_), Kind::Map(_)) => format!("{outer}{{}}"),
+            (Incompatibility::Inside(_), TypeKind::Array(_), TypeKind::Array(_)) => {
+                format!("{outer}[]")
+            }
+            (Incompatibility::Inside(_), TypeKind::Map(_), TypeKind::Map(_)) => {
+                format!("{outer}{{}}")
+            }
             _ => return outer.into(),
         };
         match path.char_indices().nth_back(PATH_CHARS_MAX) {
@@ -85,18 +92,18 @@ impl Explainer<'_> {
         }
     }
 
-    fn difference(&self, fault: Fault, pair: Pair, path: String) -> Difference {
+    fn difference(&self, fault: Incompatibility, pair: TypePair, path: String) -> Difference {
         let (reader, writer) = (&self.reader[pair.reader], &self.writer[pair.writer]);
         let place = if path.is_empty() { String::new() } else { format!("in the field {path}, ") };
         let (rule, words) = match (fault, &reader.kind, &writer.kind) {
-            (Fault::NoDefault { .. }, ..) => (
+            (Incompatibility::NoDefault { .. }, ..) => (
                 "READER_FIELD_MISSING_DEFAULT_VALUE",
                 format!(
                     "the reader's field {path} has no default, and the writer's {writer} lacks it: \
                      give the field a default, or an alias if it was renamed"
                 ),
             ),
-            (Fault::Name, ..) => (
+            (Incompatibility::Name, ..) => (
                 "NAME_MISMATCH",
                 format!(
                     "{place}the reader's {reader} has another name than the writer's {writer}: \
@@ -104,14 +111,18 @@ impl Explainer<'_> {
                     quote(&writer.tag())
                 ),
             ),
-            (Fault::Size, Kind::Fixed(reader_size, _), Kind::Fixed(writer_size, _)) => (
+            (
+                Incompatibility::Size,
+                TypeKind::Fixed(reader_size, _),
+                TypeKind::Fixed(writer_size, _),
+            ) => (
                 "FIXED_SIZE_MISMATCH",
                 format!(
                     "{place}the reader's {reader} has {reader_size} bytes, and the writer's has \
                      {writer_size}: keep the size, or add a new field with a default"
                 ),
             ),
-            (Fault::Symbols, Kind::Enum(of_reader), Kind::Enum(of_writer)) => (
+            (Incompatibility::Symbols, TypeKind::Enum(of_reader), TypeKind::Enum(of_writer)) => (
                 "MISSING_ENUM_SYMBOLS",
                 format!(
                     "{place}the reader's {reader} lacks the writer's {}: have these symbols in \
@@ -119,7 +130,7 @@ impl Explainer<'_> {
                     some_of(of_writer.symbols.difference(&of_reader.symbols))
                 ),
             ),
-            (Fault::NoBranch, Kind::Union(branches), _) => (
+            (Incompatibility::NoBranch, TypeKind::Union(branches), _) => (
                 "MISSING_UNION_BRANCH",
                 format!(
                     "{place}the reader's union of {} has no branch for the writer's {writer}: have \
@@ -147,5 +158,5 @@ impl Explainer<'_> {
 }
 
 fn field_name(record: &Type, position: usize) -> &str {
-    if let Kind::Record(record) = &record.kind { record.field_name(position) } else { "" }
+    if let TypeKind::Record(record) = &record.kind { record.field_name(position) } else { "" }
 }

@@ -21,7 +21,7 @@ pub fn mismatch<T>(why: impl Into<String>) -> Result<T> {
 
 /// A step from a value to one inside it.
 #[derive(Clone, Copy)]
-pub enum Step<'a> {
+pub enum PathStep<'a> {
     /// A record's field, or a map's key.
     Name(&'a str),
     Index(u64),
@@ -29,14 +29,14 @@ pub enum Step<'a> {
 
 /// Puts a step before the path of a mismatch, while the error is passed up.
 #[cold]
-pub fn within(step: Step<'_>, mut inner: Box<Mismatch>) -> Box<Mismatch> {
+pub fn within(step: PathStep<'_>, mut inner: Box<Mismatch>) -> Box<Mismatch> {
     let path = &inner.path;
     let dot = if path.is_empty() || path.starts_with('[') { "" } else { "." };
     inner.path = match step {
         _ if path.starts_with('…') => return inner,
         _ if path.len() > PATH_BYTES_MAX => format!("…{path}"),
-        Step::Name(name) => format!("{}{dot}{path}", shorten(name)),
-        Step::Index(index) => format!("[{index}]{dot}{path}"),
+        PathStep::Name(name) => format!("{}{dot}{path}", shorten(name)),
+        PathStep::Index(index) => format!("[{index}]{dot}{path}"),
     };
     inner
 }
@@ -53,7 +53,7 @@ pub fn too_deep<T>() -> Result<T> {
 }
 
 /// A run of the items of an array or a map.
-pub struct Block {
+pub struct ItemBlock {
     pub count: u64,
     /// The bytes that must be left after the items, if the block states its size.
     left_after: Option<usize>,
@@ -145,7 +145,7 @@ impl<'a> Input<'a> {
 
     /// Begins the next block of an array or a map, if there is one.
     #[inline]
-    pub fn block(&mut self) -> Result<Option<Block>> {
+    pub fn block(&mut self) -> Result<Option<ItemBlock>> {
         let count = self.long()?;
         // A negative count is followed by a size, with which readers skip the block.
         let left_after = match count {
@@ -156,11 +156,11 @@ impl<'a> Input<'a> {
                 Some(self.rest.len().checked_sub(size).map_or_else(|| self.too_short(size), Ok)?)
             }
         };
-        Ok(Some(Block { count: count.unsigned_abs(), left_after }))
+        Ok(Some(ItemBlock { count: count.unsigned_abs(), left_after }))
     }
 
     #[inline]
-    pub fn end_block(&self, block: Block) -> Result<()> {
+    pub fn end_block(&self, block: ItemBlock) -> Result<()> {
         match block.left_after {
             Some(left) if left != self.rest.len() => {
                 mismatch("a block of items has another size than it states")

@@ -30,13 +30,13 @@ mod tests;
 mod text;
 mod types;
 
-use self::compare::Pair;
+use self::compare::TypePair;
 use self::parse::Parsed;
-use self::types::{Field, Kind, Name, Named, Type, TypeId};
+use self::types::{Field, FullName, NamedType, Type, TypeId, TypeKind};
 use crate::terms::{Difference, Invalid, Mismatch, Policy, Referenced};
 
 /// A parsed Avro schema. `crate::Schema` explains the methods.
-pub struct Schema {
+pub struct AvroSchema {
     types: Vec<Type>,
     root: TypeId,
     flaw: Option<Invalid>,
@@ -44,11 +44,11 @@ pub struct Schema {
     referenced_bytes: usize,
 }
 
-impl Schema {
-    pub fn parse(text: &str, references: &[Referenced<'_>]) -> Result<Schema, Invalid> {
+impl AvroSchema {
+    pub fn parse(text: &str, references: &[Referenced<'_>]) -> Result<AvroSchema, Invalid> {
         let Parsed { types, root, flaw } = parse::parse(text, references)?;
         let referenced_bytes = references.iter().map(|other| other.text.len()).sum();
-        Ok(Schema { types, root, flaw, text_bytes: text.len(), referenced_bytes })
+        Ok(AvroSchema { types, root, flaw, text_bytes: text.len(), referenced_bytes })
     }
 
     pub fn validate(&self) -> Result<(), Invalid> {
@@ -77,8 +77,8 @@ impl Schema {
         None
     }
 
-    pub fn can_read(&self, writer: &Schema, _: Policy) -> Vec<Difference> {
-        let root = Pair { reader: self.root, writer: writer.root };
+    pub fn can_read(&self, writer: &AvroSchema, _: Policy) -> Vec<Difference> {
+        let root = TypePair { reader: self.root, writer: writer.root };
         explain::differences(&self.types, &writer.types, root)
     }
 
@@ -108,12 +108,13 @@ impl Schema {
         };
         let of_type = |own: &Type| {
             let named = own.named.as_ref().map_or(0, |named| {
-                2 * size_of::<Named>() + named.aliases.len() * (size_of::<Name>() + PER_ELEMENT)
+                2 * size_of::<NamedType>()
+                    + named.aliases.len() * (size_of::<FullName>() + PER_ELEMENT)
             });
             let inner = match &own.kind {
-                Kind::Record(record) => record.fields.values().map(of_field).sum(),
-                Kind::Enum(of_enum) => PER_ELEMENT * of_enum.symbols.len(),
-                Kind::Union(branches) => size_of_val(&branches[..]),
+                TypeKind::Record(record) => record.fields.values().map(of_field).sum(),
+                TypeKind::Enum(of_enum) => PER_ELEMENT * of_enum.symbols.len(),
+                TypeKind::Union(branches) => size_of_val(&branches[..]),
                 _ => 0,
             };
             size_of::<Type>() + named + inner + PER_ELEMENT * syntax::count_members(&own.attributes)

@@ -6,9 +6,9 @@
 
 use std::borrow::Cow;
 
-use super::syntax::{Json, Members};
+use super::syntax::{Json, ObjectMembers};
 use super::text::java_number;
-use super::types::{Field, Kind, Name, Named, Type, TypeId};
+use super::types::{Field, FullName, NamedType, Type, TypeId, TypeKind};
 
 pub fn to_tree(types: &[Type], root: TypeId, normalize: bool) -> Json<'_> {
     Printer { types, is_defined: vec![false; types.len()], normalize }.of_type(root, "")
@@ -33,14 +33,14 @@ impl<'a> Printer<'a> {
                 self.is_defined[id] = true;
                 return self.definition(own, named, namespace);
             }
-            (_, Kind::Union(branches)) => {
+            (_, TypeKind::Union(branches)) => {
                 let branches = branches.iter().map(|branch| self.of_type(*branch, namespace));
                 return Json::Array(branches.collect());
             }
-            (_, Kind::Array(items)) => {
+            (_, TypeKind::Array(items)) => {
                 members.push(("items".into(), self.of_type(*items, namespace)))
             }
-            (_, Kind::Map(values)) => {
+            (_, TypeKind::Map(values)) => {
                 members.push(("values".into(), self.of_type(*values, namespace)));
             }
             _ if own.attributes.is_empty() => return Json::String(own.kind.word().into()),
@@ -50,9 +50,9 @@ impl<'a> Printer<'a> {
         Json::Object(members)
     }
 
-    fn definition(&mut self, own: &'a Type, named: &'a Named, inside: &str) -> Json<'a> {
-        let Name { namespace, local } = &named.name;
-        let is_error = matches!(&own.kind, Kind::Record(record) if record.is_error);
+    fn definition(&mut self, own: &'a Type, named: &'a NamedType, inside: &str) -> Json<'a> {
+        let FullName { namespace, local } = &named.name;
+        let is_error = matches!(&own.kind, TypeKind::Record(record) if record.is_error);
         let word = if is_error { "error" } else { own.kind.word() };
         let mut members = vec![member("type", word), member("name", local)];
         if **namespace != *inside {
@@ -61,16 +61,16 @@ impl<'a> Printer<'a> {
         let doc = named.doc.as_ref().filter(|doc| !(self.normalize && doc.is_empty()));
         members.extend(doc.map(|doc| member("doc", doc)));
         match &own.kind {
-            Kind::Record(record) => {
+            TypeKind::Record(record) => {
                 let fields = record.fields.iter();
                 let fields = fields.map(|(name, field)| self.field(name, field, namespace));
                 members.push(("fields".into(), Json::Array(fields.collect())));
             }
-            Kind::Enum(of_enum) => {
+            TypeKind::Enum(of_enum) => {
                 members.push(strings("symbols", of_enum.symbols.iter().map(Cow::from)));
                 members.extend(of_enum.default.as_ref().map(|symbol| member("default", symbol)));
             }
-            Kind::Fixed(size, _) => {
+            TypeKind::Fixed(size, _) => {
                 members.push(("size".into(), Json::Number(size.to_string().into())));
             }
             _ => {}
@@ -110,7 +110,7 @@ impl<'a> Printer<'a> {
         Json::Object(members)
     }
 
-    fn attributes(&self, attributes: &Members<'static>) -> Members<'static> {
+    fn attributes(&self, attributes: &ObjectMembers<'static>) -> ObjectMembers<'static> {
         let mut attributes = attributes.clone();
         if self.normalize {
             sort(&mut attributes);
@@ -121,22 +121,22 @@ impl<'a> Printer<'a> {
     /// The depth of the default bounds this recursion.
     fn normalize_floats(&self, id: TypeId, default: &mut Json<'static>) {
         let kind = match &self.types[id].kind {
-            Kind::Union(branches) if !branches.is_empty() => &self.types[branches[0]].kind,
+            TypeKind::Union(branches) if !branches.is_empty() => &self.types[branches[0]].kind,
             other => other,
         };
         match (kind, &mut *default) {
-            (Kind::Float | Kind::Double, Json::Number(text)) => {
+            (TypeKind::Float | TypeKind::Double, Json::Number(text)) => {
                 let Ok(double) = text.parse::<f64>() else { return };
-                let is_float = matches!(kind, Kind::Float) && (double as f32).is_finite();
+                let is_float = matches!(kind, TypeKind::Float) && (double as f32).is_finite();
                 *default = if is_float { java_number(double as f32) } else { java_number(double) };
             }
-            (Kind::Array(inner), Json::Array(items)) => {
+            (TypeKind::Array(inner), Json::Array(items)) => {
                 items.iter_mut().for_each(|item| self.normalize_floats(*inner, item));
             }
-            (Kind::Map(inner), Json::Object(members)) => {
+            (TypeKind::Map(inner), Json::Object(members)) => {
                 members.iter_mut().for_each(|(_, value)| self.normalize_floats(*inner, value));
             }
-            (Kind::Record(record), Json::Object(members)) => {
+            (TypeKind::Record(record), Json::Object(members)) => {
                 for (key, value) in members {
                     if let Some(field) = record.fields.get(&**key) {
                         self.normalize_floats(field.of_type, value);
@@ -157,7 +157,7 @@ fn strings<'a>(key: &'a str, all: impl Iterator<Item = Cow<'a, str>>) -> (Cow<'a
 }
 
 /// The shortest text for a name inside a namespace.
-fn name_inside<'a>(name: &'a Name, namespace: &str) -> Cow<'a, str> {
+fn name_inside<'a>(name: &'a FullName, namespace: &str) -> Cow<'a, str> {
     if *name.namespace == *namespace && !name.is_like_a_kind() {
         Cow::from(&name.local)
     } else {
@@ -165,7 +165,7 @@ fn name_inside<'a>(name: &'a Name, namespace: &str) -> Cow<'a, str> {
     }
 }
 
-fn full_name_bytes(name: &Name) -> impl Iterator<Item = u8> {
+fn full_name_bytes(name: &FullName) -> impl Iterator<Item = u8> {
     let dot = (!name.namespace.is_empty()).then_some(b'.');
     name.namespace.bytes().chain(dot).chain(name.local.bytes())
 }
@@ -178,7 +178,7 @@ fn sort_members(json: &mut Json<'_>) {
     }
 }
 
-fn sort(members: &mut Members<'_>) {
+fn sort(members: &mut ObjectMembers<'_>) {
     members.sort_by(|(one, _), (other, _)| one.cmp(other));
     members.iter_mut().for_each(|(_, value)| sort_members(value));
 }

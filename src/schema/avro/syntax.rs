@@ -11,7 +11,7 @@ use indexmap::IndexMap;
 
 use crate::limits::{CONTENT_DEPTH_MAX, SCHEMA_DEPTH_MAX};
 
-pub type Members<'a> = Vec<(Cow<'a, str>, Json<'a>)>;
+pub type ObjectMembers<'a> = Vec<(Cow<'a, str>, Json<'a>)>;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Json<'a> {
@@ -21,7 +21,7 @@ pub enum Json<'a> {
     Number(Cow<'a, str>),
     String(Cow<'a, str>),
     Array(Vec<Json<'a>>),
-    Object(Members<'a>),
+    Object(ObjectMembers<'a>),
 }
 
 impl<'a> Json<'a> {
@@ -86,7 +86,7 @@ impl<'a> Json<'a> {
 }
 
 /// The number of names and values in an object.
-pub fn count_members(members: &Members<'_>) -> usize {
+pub fn count_members(members: &ObjectMembers<'_>) -> usize {
     members.iter().map(|(_, value)| 1 + value.count()).sum()
 }
 
@@ -124,7 +124,7 @@ pub enum Unreadable {
 /// comments are skipped, and of members with one name the first has the place and the last the
 /// value.
 pub fn read_schema<'a>(text: &'a str, parts_left: &mut usize) -> Result<Json<'a>, Unreadable> {
-    let mut reader = Reader { text, at: 0, is_schema: true, parts_left: *parts_left };
+    let mut reader = SyntaxReader { text, at: 0, is_schema: true, parts_left: *parts_left };
     let json = reader.document(SCHEMA_DEPTH_MAX)?;
     *parts_left = reader.parts_left;
     Ok(json)
@@ -133,10 +133,11 @@ pub fn read_schema<'a>(text: &'a str, parts_left: &mut usize) -> Result<Json<'a>
 /// Reads what is to become a record's content.
 pub fn read_value(text: &str) -> Result<Json<'_>, Unreadable> {
     // A duration is no level of Avro, but an object in JSON.
-    Reader { text, at: 0, is_schema: false, parts_left: usize::MAX }.document(CONTENT_DEPTH_MAX + 1)
+    SyntaxReader { text, at: 0, is_schema: false, parts_left: usize::MAX }
+        .document(CONTENT_DEPTH_MAX + 1)
 }
 
-struct Reader<'a> {
+struct SyntaxReader<'a> {
     text: &'a str,
     /// The offset of the next byte. It is always at the start of a character.
     at: usize,
@@ -144,7 +145,7 @@ struct Reader<'a> {
     parts_left: usize,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> SyntaxReader<'a> {
     fn document(&mut self, depth_max: usize) -> Result<Json<'a>, Unreadable> {
         let json = self.value(depth_max)?;
         self.skip_spaces();
@@ -289,7 +290,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn without_repeats(members: Members<'_>) -> Members<'_> {
+fn without_repeats(members: ObjectMembers<'_>) -> ObjectMembers<'_> {
     // Most objects are so small that comparing all names is quicker than hashing them.
     let is_repeat = |at: usize| members[..at].iter().any(|(key, _)| *key == members[at].0);
     if members.len() <= 8 && !(1..members.len()).any(is_repeat) {

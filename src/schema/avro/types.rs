@@ -7,22 +7,22 @@ use std::sync::Arc;
 use indexmap::{IndexMap, IndexSet};
 
 use super::logical::Meaning;
-use super::syntax::{Json, Members, shorten};
+use super::syntax::{Json, ObjectMembers, shorten};
 
 /// An index in the list of a schema's types.
 pub type TypeId = usize;
 
 pub struct Type {
-    pub kind: Kind,
+    pub kind: TypeKind,
     /// What only a record, an enum and a fixed type have.
-    pub named: Option<Box<Named>>,
+    pub named: Option<Box<NamedType>>,
     /// The attributes that Avro doesn't define, and those of logical types.
-    pub attributes: Members<'static>,
+    pub attributes: ObjectMembers<'static>,
     /// Whether a value takes no bytes, like null or a record of nulls.
     pub is_empty: bool,
 }
 
-pub enum Kind {
+pub enum TypeKind {
     Null,
     Boolean,
     Int,
@@ -36,20 +36,20 @@ pub enum Kind {
     Array(TypeId),
     Map(TypeId),
     Union(Vec<TypeId>),
-    Record(Box<Record>),
+    Record(Box<RecordType>),
 }
 
-pub struct Named {
-    pub name: Name,
+pub struct NamedType {
+    pub name: FullName,
     pub doc: Option<String>,
-    pub aliases: IndexSet<Name>,
+    pub aliases: IndexSet<FullName>,
     /// Whether a referenced schema defines the type, so that the stored text only names it.
     pub is_referenced: bool,
 }
 
 /// The full name of a record, an enum or a fixed type.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Name {
+pub struct FullName {
     /// The namespace, which may be empty. The names in it share its text.
     pub namespace: Arc<str>,
     pub local: String,
@@ -60,7 +60,7 @@ pub struct Enum {
     pub default: Option<String>,
 }
 
-pub struct Record {
+pub struct RecordType {
     /// Whether the schema calls it an `error`, which only protocols tell from a record.
     pub is_error: bool,
     pub fields: IndexMap<String, Field>,
@@ -70,7 +70,7 @@ pub struct Record {
 }
 
 pub struct WrittenField {
-    /// The field's index in `Record::fields`.
+    /// The field's index in `RecordType::fields`.
     pub position: usize,
     pub of_type: TypeId,
 }
@@ -82,43 +82,43 @@ pub struct Field {
     /// `descending` or `ignore`, or `None` for the usual order.
     pub order: Option<&'static str>,
     pub aliases: IndexSet<String>,
-    pub attributes: Members<'static>,
+    pub attributes: ObjectMembers<'static>,
 }
 
-impl Record {
+impl RecordType {
     pub fn field_name(&self, position: usize) -> &str {
         self.fields.get_index(position).expect("the position is that of a field").0
     }
 }
 
-impl Kind {
+impl TypeKind {
     /// The kind's word in a schema.
     pub fn word(&self) -> &'static str {
         match self {
-            Kind::Null => "null",
-            Kind::Boolean => "boolean",
-            Kind::Int => "int",
-            Kind::Long => "long",
-            Kind::Float => "float",
-            Kind::Double => "double",
-            Kind::String => "string",
-            Kind::Bytes(_) => "bytes",
-            Kind::Fixed(..) => "fixed",
-            Kind::Enum(_) => "enum",
-            Kind::Array(_) => "array",
-            Kind::Map(_) => "map",
-            Kind::Union(_) => "union",
-            Kind::Record(_) => "record",
+            TypeKind::Null => "null",
+            TypeKind::Boolean => "boolean",
+            TypeKind::Int => "int",
+            TypeKind::Long => "long",
+            TypeKind::Float => "float",
+            TypeKind::Double => "double",
+            TypeKind::String => "string",
+            TypeKind::Bytes(_) => "bytes",
+            TypeKind::Fixed(..) => "fixed",
+            TypeKind::Enum(_) => "enum",
+            TypeKind::Array(_) => "array",
+            TypeKind::Map(_) => "map",
+            TypeKind::Union(_) => "union",
+            TypeKind::Record(_) => "record",
         }
     }
 }
 
 impl Type {
-    pub fn plain(kind: Kind) -> Type {
+    pub fn plain(kind: TypeKind) -> Type {
         Type { kind, named: None, attributes: Vec::new(), is_empty: false }
     }
 
-    pub fn name(&self) -> Option<&Name> {
+    pub fn name(&self) -> Option<&FullName> {
         self.named.as_ref().map(|named| &named.name)
     }
 
@@ -128,7 +128,7 @@ impl Type {
 
     /// What Avro's JSON calls this type as a branch of a union.
     pub fn tag(&self) -> String {
-        self.name().map_or_else(|| self.kind.word().into(), Name::to_string)
+        self.name().map_or_else(|| self.kind.word().into(), FullName::to_string)
     }
 }
 
@@ -142,12 +142,14 @@ impl fmt::Display for Type {
     }
 }
 
-impl Name {
+impl FullName {
     /// The name that `text` stands for inside a namespace.
-    pub fn new(text: &str, inside: &Arc<str>) -> Name {
+    pub fn new(text: &str, inside: &Arc<str>) -> FullName {
         match text.rsplit_once('.') {
-            Some((namespace, local)) => Name { namespace: namespace.into(), local: local.into() },
-            None => Name { namespace: inside.clone(), local: text.into() },
+            Some((namespace, local)) => {
+                FullName { namespace: namespace.into(), local: local.into() }
+            }
+            None => FullName { namespace: inside.clone(), local: text.into() },
         }
     }
 
@@ -166,7 +168,7 @@ impl Name {
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for FullName {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &*self.namespace {
             "" => out.write_str(&self.local),

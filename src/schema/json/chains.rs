@@ -1,13 +1,13 @@
 //! Follows the chains of subschemas that apply to the same value. They read no input, so only the
 //! schema can end them.
 
-use super::graph::{Graph, Id, Node};
+use super::graph::{Graph, Id, Subschema};
 use super::kinds::Kinds;
 use super::limits::{CHAIN_MAX, UNEVALUATED_MAX};
 use crate::terms::Invalid;
 
 #[derive(Clone, Copy)]
-enum State {
+enum VisitState {
     New,
     /// It is on the chain that is being followed.
     Open,
@@ -28,7 +28,7 @@ struct Size {
 
 /// Refuses circles and long chains, and fills in each node's `kinds` and `unevaluated_steps`.
 pub fn measure(graph: &mut Graph) -> Result<(), Invalid> {
-    let mut states = vec![State::New; graph.nodes.len()];
+    let mut states = vec![VisitState::New; graph.nodes.len()];
     let mut unevaluated: u64 = 0;
     for id in 0..graph.nodes.len() {
         let size = follow(graph, &mut states, id, 1)?;
@@ -49,8 +49,13 @@ pub fn measure(graph: &mut Graph) -> Result<(), Invalid> {
     Ok(())
 }
 
-fn follow(graph: &mut Graph, states: &mut [State], id: Id, depth: usize) -> Result<Size, Invalid> {
-    let too_long = |node: &Node| {
+fn follow(
+    graph: &mut Graph,
+    states: &mut [VisitState],
+    id: Id,
+    depth: usize,
+) -> Result<Size, Invalid> {
+    let too_long = |node: &Subschema| {
         Invalid(format!(
             "more than {CHAIN_MAX} subschemas lead to each other at {}, by $ref, allOf and the \
              like: make the chain shorter",
@@ -59,16 +64,16 @@ fn follow(graph: &mut Graph, states: &mut [State], id: Id, depth: usize) -> Resu
     };
     let node = &graph.nodes[id];
     match states[id] {
-        State::Measured(size) => return Ok(size),
-        State::Open => {
+        VisitState::Measured(size) => return Ok(size),
+        VisitState::Open => {
             return Err(Invalid(format!(
                 "the schema at {} refers to itself for the same value, so a check would never \
                  end: put the $ref below properties or items",
                 node.path
             )));
         }
-        State::New if depth > CHAIN_MAX => return Err(too_long(node)),
-        State::New => states[id] = State::Open,
+        VisitState::New if depth > CHAIN_MAX => return Err(too_long(node)),
+        VisitState::New => states[id] = VisitState::Open,
     }
     let names = node.properties.keys().chain(node.pattern_properties.keys());
     let names = 1 + names.map(|name| 1 + name.len() as u64 / 8).sum::<u64>();
@@ -86,12 +91,12 @@ fn follow(graph: &mut Graph, states: &mut [State], id: Id, depth: usize) -> Resu
         return Err(too_long(&graph.nodes[id]));
     }
     graph.nodes[id].kinds = kinds(&graph.nodes, &graph.nodes[id]);
-    states[id] = State::Measured(size);
+    states[id] = VisitState::Measured(size);
     Ok(size)
 }
 
 /// The types that a node's values can have, given those of its subschemas.
-fn kinds(nodes: &[Node], node: &Node) -> Kinds {
+fn kinds(nodes: &[Subschema], node: &Subschema) -> Kinds {
     let mut kinds = node.all_of.iter().fold(node.asserts.types, |all, id| all & nodes[*id].kinds);
     if let Some(values) = &node.asserts.values {
         kinds = kinds & values.values().map(Kinds::of).collect();

@@ -54,7 +54,7 @@ fn why_stopped(graph: &Graph, stop: Stop) -> String {
 }
 
 /// What the library says about a value.
-struct Failure<'g> {
+struct ValidationFailure<'g> {
     /// The way to the field, from the value that was checked.
     segments: Vec<String>,
     /// The property of that field which is missing or forbidden.
@@ -69,7 +69,7 @@ fn explain(validator: &Validator, mut value: Value, mut steps_left: u64) -> Mism
     let graph = &validator.graph;
     let mut mismatch = Mismatch { path: String::new(), why: "it doesn't fit the schema".into() };
     let mut id = ROOT;
-    while let Ok(Some(Failure { segments, property, why, union })) =
+    while let Ok(Some(ValidationFailure { segments, property, why, union })) =
         validator.first_error(id, &mut value, &mut steps_left, |error| failure(graph, error))
     {
         for segment in segments {
@@ -99,7 +99,7 @@ fn explain(validator: &Validator, mut value: Value, mut steps_left: u64) -> Mism
     mismatch
 }
 
-fn failure<'g>(graph: &'g Graph, error: &ValidationError<'_>) -> Failure<'g> {
+fn failure<'g>(graph: &'g Graph, error: &ValidationError<'_>) -> ValidationFailure<'g> {
     let (property, why) = match error.kind() {
         ValidationErrorKind::Required { property } => {
             (property.as_str().map(String::from), "it is required, but missing".into())
@@ -118,7 +118,7 @@ fn failure<'g>(graph: &'g Graph, error: &ValidationError<'_>) -> Failure<'g> {
     };
     let segments = error.instance_path().as_str().split('/').skip(2);
     let segments = segments.map(|name| name.replace("~1", "/").replace("~0", "~")).collect();
-    Failure { segments, property, why, union: failed_union(graph, error) }
+    ValidationFailure { segments, property, why, union: failed_union(graph, error) }
 }
 
 fn wrong_type(value: &Value, allowed: Kinds) -> String {

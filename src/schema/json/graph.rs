@@ -22,13 +22,13 @@ pub const SIZES: [(&str, &str, Kinds); 3] = [
 ];
 
 pub struct Graph {
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<Subschema>,
     pub patterns: BTreeMap<String, Pattern>,
 }
 
 /// A subschema.
 #[derive(Default)]
-pub struct Node {
+pub struct Subschema {
     /// Where it is written, for messages.
     pub path: String,
     pub asserts: Asserts,
@@ -76,9 +76,9 @@ pub struct Asserts {
     pub multiple_of: Option<Number>,
     pub pattern: Option<String>,
     /// In the order of `SIZES`.
-    pub sizes: [Count; 3],
+    pub sizes: [CountRange; 3],
     /// How many items must fit `contains`.
-    pub contained: Count,
+    pub contained: CountRange,
     pub has_unique_items: bool,
     pub required: BTreeSet<String>,
 }
@@ -90,7 +90,7 @@ pub struct Bound {
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
-pub struct Count {
+pub struct CountRange {
     pub min: u64,
     pub max: Option<u64>,
 }
@@ -99,13 +99,13 @@ pub struct Count {
 pub struct Edge<'a> {
     /// The keyword, as draft 2020-12 spells it.
     pub keyword: &'static str,
-    pub place: Place<'a>,
+    pub place: KeywordPlace<'a>,
     pub to: Id,
 }
 
 /// Where a subschema stands in its keyword's value.
 #[derive(PartialEq)]
-pub enum Place<'a> {
+pub enum KeywordPlace<'a> {
     Alone,
     InArray,
     Named(&'a str),
@@ -132,13 +132,13 @@ impl Graph {
 
     /// About the memory that the graph takes, with the validator that is made of it.
     pub fn bytes(&self) -> usize {
-        let of_node = |node: &Node| 2500 + node.path.len() + 24 * node.weight() as usize;
+        let of_node = |node: &Subschema| 2500 + node.path.len() + 24 * node.weight() as usize;
         let nodes: usize = self.nodes.iter().map(of_node).sum();
         nodes + self.patterns.values().map(Pattern::bytes).sum::<usize>()
     }
 }
 
-impl Node {
+impl Subschema {
     /// Whether it allows every value, because it says nothing.
     pub fn is_empty(&self) -> bool {
         self.asserts == Asserts::default() && self.edges().next().is_none()
@@ -178,7 +178,7 @@ impl Node {
         let values = self.asserts.values.iter().flat_map(BTreeMap::keys);
         let texts = values.chain(&self.asserts.required).chain(&self.asserts.pattern);
         let of_edge = |edge: Edge<'_>| match edge.place {
-            Place::Named(name) => 1 + name.len(),
+            KeywordPlace::Named(name) => 1 + name.len(),
             _ => 1,
         };
         (1 + texts.map(|text| 1 + text.len()).chain(self.edges().map(of_edge)).sum::<usize>())
@@ -195,18 +195,19 @@ impl Bound {
 }
 
 fn listed<'a>(keyword: &'static str, ids: &'a [Id]) -> impl Iterator<Item = Edge<'a>> {
-    ids.iter().map(move |&to| Edge { keyword, place: Place::InArray, to })
+    ids.iter().map(move |&to| Edge { keyword, place: KeywordPlace::InArray, to })
 }
 
 fn named<'a>(
     keyword: &'static str,
     ids: &'a BTreeMap<String, Id>,
 ) -> impl Iterator<Item = Edge<'a>> {
-    ids.iter().map(move |(name, &to)| Edge { keyword, place: Place::Named(name), to })
+    ids.iter().map(move |(name, &to)| Edge { keyword, place: KeywordPlace::Named(name), to })
 }
 
 fn alone<'a, const N: usize>(
     ids: [(&'static str, Option<Id>); N],
 ) -> impl Iterator<Item = Edge<'a>> {
-    ids.into_iter().filter_map(|(keyword, to)| Some(Edge { keyword, place: Place::Alone, to: to? }))
+    ids.into_iter()
+        .filter_map(|(keyword, to)| Some(Edge { keyword, place: KeywordPlace::Alone, to: to? }))
 }

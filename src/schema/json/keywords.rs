@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jsonschema::Draft;
 use serde_json::Value;
 
-use super::graph::{Asserts, Bound, Count, SIZES};
+use super::graph::{Asserts, Bound, CountRange, SIZES};
 use super::kinds::Kinds;
 use super::resolve::Spot;
 use super::value::key;
@@ -51,11 +51,11 @@ impl<'a> Keywords<'_, 'a> {
     }
 
     pub fn asserts(&self) -> Result<Asserts, Invalid> {
-        let mut sizes = [Count::default(); 3];
+        let mut sizes = [CountRange::default(); 3];
         for (size, (min, max, _)) in sizes.iter_mut().zip(SIZES) {
-            *size = Count { min: self.count(min)?.unwrap_or(0), max: self.count(max)? };
+            *size = CountRange { min: self.count(min)?.unwrap_or(0), max: self.count(max)? };
         }
-        let mut contained = Count::default();
+        let mut contained = CountRange::default();
         if self.get("contains").is_some() {
             contained.min = self.count("minContains")?.unwrap_or(1);
             contained.max = self.count("maxContains")?;

@@ -36,15 +36,15 @@ use crate::terms::{Difference, Invalid, Mismatch, Policy, Referenced};
 use text::Layout;
 use validator::Validator;
 
-pub struct Schema {
+pub struct JsonSchema {
     text: Box<str>,
     validator: Validator,
 }
 
-impl Schema {
-    pub fn parse(text: &str, references: &[Referenced<'_>]) -> Result<Schema, Invalid> {
+impl JsonSchema {
+    pub fn parse(text: &str, references: &[Referenced<'_>]) -> Result<JsonSchema, Invalid> {
         let graph = parse::graph(text, references)?;
-        Ok(Schema { text: text.into(), validator: Validator::new(graph) })
+        Ok(JsonSchema { text: text.into(), validator: Validator::new(graph) })
     }
 
     pub fn stored_text(&self, normalize: bool) -> String {
@@ -63,7 +63,7 @@ impl Schema {
         None
     }
 
-    pub fn can_read(&self, writer: &Schema, policy: Policy) -> Vec<Difference> {
+    pub fn can_read(&self, writer: &JsonSchema, policy: Policy) -> Vec<Difference> {
         compare::differences(&self.validator, &writer.validator, policy)
     }
 

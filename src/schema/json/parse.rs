@@ -8,7 +8,7 @@ use jsonschema::Draft;
 use serde_json::Value;
 
 use super::chains;
-use super::graph::{Graph, Id, Node};
+use super::graph::{Graph, Id, Subschema};
 use super::keywords::{Keywords, names};
 use super::kinds::Kinds;
 use super::limits::{PATTERN_STATES_MAX, SCOPES_MAX, VALUES_MAX, WEIGHT_MAX};
@@ -55,42 +55,42 @@ pub fn graph(text: &str, references: &[Referenced<'_>]) -> Result<Graph, Invalid
 }
 
 /// An index into `Builder::scopes`.
-type Scope = usize;
+type ScopeIndex = usize;
 
 /// A subschema that has an id, but whose keywords aren't read yet.
 struct Unread<'a> {
     id: Id,
     spot: Spot<'a>,
-    scope: Scope,
+    scope: ScopeIndex,
 }
 
 struct Builder<'r, 'a> {
     resolver: &'r Resolver<'a>,
     graph: Graph,
     /// A subschema has a node for each scope, so that dynamic references become plain ones.
-    ids: HashMap<(*const Value, Scope), Id>,
+    ids: HashMap<(*const Value, ScopeIndex), Id>,
     unread: Vec<Unread<'a>>,
     /// What the dynamic anchors are bound to.
     scopes: Vec<BTreeMap<&'a str, &'r Spot<'a>>>,
     /// The scope within a resource, by the scope from which it is entered.
-    entered: HashMap<(Scope, usize), Scope>,
+    entered: HashMap<(ScopeIndex, usize), ScopeIndex>,
     pattern_states_left: u64,
 }
 
 impl<'a> Builder<'_, 'a> {
-    fn id_of(&mut self, spot: Spot<'a>, outer: Scope) -> Result<Id, Invalid> {
+    fn id_of(&mut self, spot: Spot<'a>, outer: ScopeIndex) -> Result<Id, Invalid> {
         let scope = self.enter(outer, spot.resource)?;
         let key = (ptr::from_ref(spot.value), scope);
         if let Some(id) = self.ids.get(&key) {
             return Ok(*id);
         }
-        let id = self.add(Node::default())?;
+        let id = self.add(Subschema::default())?;
         self.ids.insert(key, id);
         self.unread.push(Unread { id, spot, scope });
         Ok(id)
     }
 
-    fn add(&mut self, node: Node) -> Result<Id, Invalid> {
+    fn add(&mut self, node: Subschema) -> Result<Id, Invalid> {
         if self.graph.nodes.len() == SCHEMA_PARTS_MAX {
             return Err(Invalid(format!(
                 "the schema has more than {SCHEMA_PARTS_MAX} subschemas: split it"
@@ -101,7 +101,7 @@ impl<'a> Builder<'_, 'a> {
     }
 
     /// Binds the dynamic anchors of a resource that no outer resource has bound.
-    fn enter(&mut self, outer: Scope, resource: usize) -> Result<Scope, Invalid> {
+    fn enter(&mut self, outer: ScopeIndex, resource: usize) -> Result<ScopeIndex, Invalid> {
         if let Some(scope) = self.entered.get(&(outer, resource)) {
             return Ok(*scope);
         }
@@ -123,8 +123,8 @@ impl<'a> Builder<'_, 'a> {
         Ok(scope)
     }
 
-    fn node(&mut self, spot: &Spot<'a>, scope: Scope) -> Result<Node, Invalid> {
-        let mut node = Node { path: spot.path.clone(), ..Node::default() };
+    fn node(&mut self, spot: &Spot<'a>, scope: ScopeIndex) -> Result<Subschema, Invalid> {
+        let mut node = Subschema { path: spot.path.clone(), ..Subschema::default() };
         match spot.value {
             Value::Bool(true) => return Ok(node),
             Value::Bool(false) => {
@@ -169,7 +169,7 @@ impl<'a> Builder<'_, 'a> {
         &mut self,
         keywords: &Keywords<'_, 'a>,
         keyword: &str,
-        scope: Scope,
+        scope: ScopeIndex,
     ) -> Result<Option<Id>, Invalid> {
         let Some(text) = keywords.read(keyword, "a string", Value::as_str)? else {
             return Ok(None);
@@ -189,9 +189,9 @@ impl<'a> Builder<'_, 'a> {
 
     fn read_in_place(
         &mut self,
-        node: &mut Node,
+        node: &mut Subschema,
         keywords: &Keywords<'_, 'a>,
-        scope: Scope,
+        scope: ScopeIndex,
     ) -> Result<(), Invalid> {
         node.all_of.extend(self.listed(keywords, "allOf", scope)?);
         for (keyword, branches) in [("anyOf", &mut node.any_of), ("oneOf", &mut node.one_of)] {
@@ -210,14 +210,18 @@ impl<'a> Builder<'_, 'a> {
                 let path = spot.path.clone();
                 let mut id = match names(spot.value) {
                     Some(required) => {
-                        let mut list = Node { path: path.clone(), ..Node::default() };
+                        let mut list = Subschema { path: path.clone(), ..Subschema::default() };
                         list.asserts.required = required;
                         self.add(list)?
                     }
                     None => self.id_of(spot, scope)?,
                 };
                 if let Some(&other) = node.dependent.get(name) {
-                    id = self.add(Node { path, all_of: vec![other, id], ..Node::default() })?;
+                    id = self.add(Subschema {
+                        path,
+                        all_of: vec![other, id],
+                        ..Subschema::default()
+                    })?;
                 }
                 node.dependent.insert(name.into(), id);
             }
@@ -227,9 +231,9 @@ impl<'a> Builder<'_, 'a> {
 
     fn read_properties(
         &mut self,
-        node: &mut Node,
+        node: &mut Subschema,
         keywords: &Keywords<'_, 'a>,
-        scope: Scope,
+        scope: ScopeIndex,
     ) -> Result<(), Invalid> {
         let maps = [
             ("properties", &mut node.properties),
@@ -248,9 +252,9 @@ impl<'a> Builder<'_, 'a> {
 
     fn read_items(
         &mut self,
-        node: &mut Node,
+        node: &mut Subschema,
         keywords: &Keywords<'_, 'a>,
-        scope: Scope,
+        scope: ScopeIndex,
     ) -> Result<(), Invalid> {
         let (mut prefix, mut rest) = ("prefixItems", "items");
         if keywords.draft >= Draft::Draft202012 {
@@ -271,7 +275,7 @@ impl<'a> Builder<'_, 'a> {
         &mut self,
         keywords: &Keywords<'_, 'a>,
         keyword: &str,
-        scope: Scope,
+        scope: ScopeIndex,
     ) -> Result<Option<Id>, Invalid> {
         let Some(value) = keywords.get(keyword) else { return Ok(None) };
         self.id_of(self.resolver.inside(keywords.spot, keyword, value), scope).map(Some)
@@ -282,7 +286,7 @@ impl<'a> Builder<'_, 'a> {
         &mut self,
         keywords: &Keywords<'_, 'a>,
         keyword: &str,
-        scope: Scope,
+        scope: ScopeIndex,
     ) -> Result<Vec<Id>, Invalid> {
         let Some(items) = keywords.read(keyword, "an array of schemas", Value::as_array)? else {
             return Ok(Vec::new());

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use jsonschema::{Draft, Keyword, PatternOptions, ValidationError};
 use serde_json::{Map, Value, json};
 
-use super::graph::{Edge, Graph, Id, Node, Place, SIZES};
+use super::graph::{Edge, Graph, Id, KeywordPlace, SIZES, Subschema};
 use super::kinds::Kinds;
 use super::limits::PATTERN_CACHE_BYTES;
 use super::meter::{Cost, Stop, UniqueItems, metered};
@@ -135,16 +135,16 @@ fn definition(graph: &Graph, id: Id) -> Value {
     for Edge { keyword, place, to } in node.edges() {
         let slot = &mut own[keyword];
         match (place, slot.as_array_mut()) {
-            (Place::Alone, _) => *slot = link(graph, to),
-            (Place::InArray, Some(array)) => array.push(link(graph, to)),
-            (Place::InArray, None) => *slot = vec![link(graph, to)].into(),
-            (Place::Named(text), _)
+            (KeywordPlace::Alone, _) => *slot = link(graph, to),
+            (KeywordPlace::InArray, Some(array)) => array.push(link(graph, to)),
+            (KeywordPlace::InArray, None) => *slot = vec![link(graph, to)].into(),
+            (KeywordPlace::Named(text), _)
                 if keyword == "patternProperties" && !graph.patterns[text].is_supported() =>
             {
                 // `Cost` stops at any object with members, so nothing needs the pattern.
                 slot["^$"] = true.into();
             }
-            (Place::Named(name), _) => slot[name] = link(graph, to),
+            (KeywordPlace::Named(name), _) => slot[name] = link(graph, to),
         }
     }
     let mut take = |keyword: &str| own.as_object_mut().and_then(|own| own.remove(keyword));
@@ -168,7 +168,7 @@ fn definition(graph: &Graph, id: Id) -> Value {
     definition.into()
 }
 
-fn asserts(graph: &Graph, node: &Node) -> Value {
+fn asserts(graph: &Graph, node: &Subschema) -> Value {
     let asserts = &node.asserts;
     let mut own = json!({});
     if asserts.types != Kinds::ALL {

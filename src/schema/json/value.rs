@@ -24,25 +24,25 @@ pub enum EqualKeys {
 /// parse a string as JSON, each time with a new limit on the depth.
 pub fn read(text: &[u8], keys: EqualKeys, values_left: &mut usize) -> Result<Value, String> {
     let mut parser = serde_json::Deserializer::from_slice(text);
-    let value = Reader { keys, values_left }.deserialize(&mut parser);
+    let value = ValueReader { keys, values_left }.deserialize(&mut parser);
     value.and_then(|value| parser.end().map(|()| value)).map_err(|error| {
         let too_deep = format!("it is nested more than {SCHEMA_DEPTH_MAX} levels deep");
         error.to_string().replace("recursion limit exceeded", &too_deep)
     })
 }
 
-struct Reader<'a> {
+struct ValueReader<'a> {
     keys: EqualKeys,
     values_left: &'a mut usize,
 }
 
-impl Reader<'_> {
-    fn inner(&mut self) -> Reader<'_> {
-        Reader { keys: self.keys, values_left: self.values_left }
+impl ValueReader<'_> {
+    fn inner(&mut self) -> ValueReader<'_> {
+        ValueReader { keys: self.keys, values_left: self.values_left }
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Reader<'_> {
+impl<'de> DeserializeSeed<'de> for ValueReader<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Value, D::Error> {
@@ -52,7 +52,7 @@ impl<'de> DeserializeSeed<'de> for Reader<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Reader<'_> {
+impl<'de> Visitor<'de> for ValueReader<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -106,12 +106,12 @@ impl<'de> Visitor<'de> for Reader<'_> {
 
 /// A JSON text that is the same for equal values, such as 1 and 1.0.
 pub fn key(value: &Value) -> String {
-    Key(value).to_string()
+    ValueKey(value).to_string()
 }
 
-struct Key<'a>(&'a Value);
+struct ValueKey<'a>(&'a Value);
 
-impl fmt::Display for Key<'_> {
+impl fmt::Display for ValueKey<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let comma = |at: usize| if at == 0 { "" } else { "," };
         match self.0 {
@@ -122,14 +122,14 @@ impl fmt::Display for Key<'_> {
             Value::Array(items) => {
                 f.write_char('[')?;
                 for (at, item) in items.iter().enumerate() {
-                    write!(f, "{}{}", comma(at), Key(item))?;
+                    write!(f, "{}{}", comma(at), ValueKey(item))?;
                 }
                 f.write_char(']')
             }
             Value::Object(members) => {
                 f.write_char('{')?;
                 for (at, (name, member)) in members.iter().enumerate() {
-                    write!(f, "{}{}:{}", comma(at), Value::from(name.as_str()), Key(member))?;
+                    write!(f, "{}{}:{}", comma(at), Value::from(name.as_str()), ValueKey(member))?;
                 }
                 f.write_char('}')
             }

@@ -9,13 +9,13 @@ use prost::Message;
 use prost_reflect::DescriptorPool;
 
 use super::descriptor::File;
-use super::scan::Parts;
-use super::source::{Origin, Source};
+use super::scan::PartCounter;
+use super::source::{FileOrigin, ProtoSource};
 
-pub fn open(name: &str) -> Option<Source> {
+pub fn open(name: &str) -> Option<ProtoSource> {
     if let Some(known) = DescriptorPool::global().get_file_by_name(name) {
         let file = File::decode(&known.encode_to_vec()[..]).ok()?;
-        return Some(Source { file, origin: Origin::Descriptor });
+        return Some(ProtoSource { file, origin: FileOrigin::Descriptor });
     }
     let (folder, stem) = name.strip_suffix(".proto")?.rsplit_once('/')?;
     let declarations = match folder {
@@ -23,7 +23,7 @@ pub fn open(name: &str) -> Option<Source> {
         _ => confluent(folder, stem),
     }?;
     let text = format!("syntax = 'proto3'; package {}; {declarations}", folder.replace('/', "."));
-    Source::read(&text, &mut Parts::default()).ok()
+    ProtoSource::read(&text, &mut PartCounter::default()).ok()
 }
 
 fn confluent(folder: &str, stem: &str) -> Option<&'static str> {

@@ -14,13 +14,13 @@ use super::json_scalars::{self, Token, expected};
 use super::limits::RECORD_DEPTH_MAX;
 use super::mismatch::{in_field, in_item, mismatch, missing, too_deep, under};
 use super::types::{FieldType, MessageType, Types};
-use super::well_known::{BYTES_KEY, Form, TYPE_KEY, VALUE_KEY, is_null_value, type_name};
+use super::well_known::{BYTES_KEY, JsonForm, TYPE_KEY, VALUE_KEY, is_null_value, type_name};
 use crate::limits::CONVERTED_BYTES_MAX;
 use crate::terms::Mismatch;
 
 /// The members of an object, in their order. Values stay text until their type is known, so that
 /// no number is rounded twice.
-type Members<'a> = Vec<(String, &'a str)>;
+type ObjectMembers<'a> = Vec<(String, &'a str)>;
 
 pub fn from_json(types: &Types, message: &MessageType, json: &[u8]) -> Result<Vec<u8>, Mismatch> {
     let whole: &RawValue = serde_json::from_slice(json).map_err(no_json)?;
@@ -69,9 +69,9 @@ impl Encoder<'_> {
         if depth >= RECORD_DEPTH_MAX {
             return Err(too_deep());
         }
-        let only_field = match Form::of(message) {
-            Form::Unwrapped => 0,
-            Form::Value => match json.as_bytes().first() {
+        let only_field = match JsonForm::of(message) {
+            JsonForm::Unwrapped => 0,
+            JsonForm::Value => match json.as_bytes().first() {
                 Some(b'n') => 0,
                 Some(b'"') => 2,
                 Some(b't' | b'f') => 3,
@@ -79,13 +79,15 @@ impl Encoder<'_> {
                 Some(b'[') => 5,
                 _ => 1,
             },
-            Form::Any => return self.any(message, members(json)?, depth),
-            Form::Text(form) if !json.starts_with('{') => {
+            JsonForm::Any => return self.any(message, members(json)?, depth),
+            JsonForm::Text(form) if !json.starts_with('{') => {
                 let token = Token::of(json)?;
                 let encoded = token.string().and_then(|text| form.parse(text));
                 return encoded.ok_or_else(|| expected(form.example(), json));
             }
-            Form::Text(_) | Form::Plain => return self.object(message, members(json)?, depth),
+            JsonForm::Text(_) | JsonForm::Plain => {
+                return self.object(message, members(json)?, depth);
+            }
         };
         let mut out = Vec::new();
         self.field(&message.fields[only_field], json, depth, &mut out)?;
@@ -95,7 +97,7 @@ impl Encoder<'_> {
     fn object(
         &self,
         message: &MessageType,
-        members: Members,
+        members: ObjectMembers,
         depth: usize,
     ) -> Result<Vec<u8>, Mismatch> {
         let mut out = Vec::new();
@@ -109,7 +111,7 @@ impl Encoder<'_> {
     fn fields_to_set<'m, 'j>(
         &self,
         message: &'m MessageType,
-        members: Members<'j>,
+        members: ObjectMembers<'j>,
     ) -> Result<BTreeMap<u32, (&'m FieldType, &'j str)>, Mismatch> {
         let (mut fields, mut chosen_in_oneofs) = (BTreeMap::new(), BTreeMap::new());
         for (name, json) in members {
@@ -142,7 +144,7 @@ impl Encoder<'_> {
     fn can_be_null(&self, field: &FieldType) -> bool {
         match field.kind {
             _ if field.is_repeated() => false,
-            Type::Message => Form::of(&self.types.messages[field.target]) == Form::Value,
+            Type::Message => JsonForm::of(&self.types.messages[field.target]) == JsonForm::Value,
             Type::Enum => is_null_value(&self.types.enums[field.target]),
             _ => false,
         }
@@ -241,7 +243,7 @@ impl Encoder<'_> {
     fn any(
         &self,
         any: &MessageType,
-        mut members: Members,
+        mut members: ObjectMembers,
         depth: usize,
     ) -> Result<Vec<u8>, Mismatch> {
         let mut out = Vec::new();
@@ -258,14 +260,19 @@ impl Encoder<'_> {
     }
 
     /// Encodes the members of an `Any` beside its type.
-    fn payload(&self, name: &str, members: Members, depth: usize) -> Result<Vec<u8>, Mismatch> {
+    fn payload(
+        &self,
+        name: &str,
+        members: ObjectMembers,
+        depth: usize,
+    ) -> Result<Vec<u8>, Mismatch> {
         match (self.types.message(name), &members[..]) {
             (_, [(key, json)]) if key == BYTES_KEY => json_scalars::base64(Token::of(json)?),
             (None, _) => Err(mismatch(format!(
                 "the schema doesn't import {name:.200}: give the payload in Base64, as {BYTES_KEY}"
             ))),
             _ if depth >= RECORD_DEPTH_MAX => Err(too_deep()),
-            (Some(known), _) if Form::of(known) == Form::Plain => {
+            (Some(known), _) if JsonForm::of(known) == JsonForm::Plain => {
                 self.object(known, members, depth)
             }
             (Some(known), [(key, json)]) if key == VALUE_KEY => self.message(known, json, depth),
@@ -288,16 +295,19 @@ fn no_json(error: serde_json::Error) -> Mismatch {
     mismatch(format!("it is no JSON: {error}"))
 }
 
-fn members(json: &str) -> Result<Members<'_>, Mismatch> {
+fn members(json: &str) -> Result<ObjectMembers<'_>, Mismatch> {
     struct InOrder;
     impl<'de> Visitor<'de> for InOrder {
-        type Value = Members<'de>;
+        type Value = ObjectMembers<'de>;
 
         fn expecting(&self, out: &mut fmt::Formatter) -> fmt::Result {
             out.write_str("an object")
         }
 
-        fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Members<'de>, A::Error> {
+        fn visit_map<A: MapAccess<'de>>(
+            self,
+            mut object: A,
+        ) -> Result<ObjectMembers<'de>, A::Error> {
             let mut members = Vec::new();
             while let Some((name, value)) = object.next_entry::<String, &RawValue>()? {
                 members.push((name, value.get()));

@@ -11,7 +11,7 @@ use super::descriptor::{Field, Message, Oneof, camel_case};
 use super::options::MAP_ENTRY;
 
 /// What a file or a message declares.
-pub struct Scope<'a> {
+pub struct DeclaredItems<'a> {
     /// The full name with a leading dot. It is empty for a file without a package.
     pub name: &'a str,
     pub fields: &'a [Field],
@@ -21,34 +21,34 @@ pub struct Scope<'a> {
 }
 
 /// A field or an extension.
-pub struct Member<'a> {
+pub struct FieldOrExtension<'a> {
     pub field: &'a Field,
     /// The index of the message that the field declares, as a map or a group.
     pub declares: Option<usize>,
 }
 
-pub enum Block<'a> {
-    Field(Member<'a>),
-    Oneof(&'a Oneof, Vec<Member<'a>>),
+pub enum Declaration<'a> {
+    Field(FieldOrExtension<'a>),
+    Oneof(&'a Oneof, Vec<FieldOrExtension<'a>>),
     /// The extensions of one message.
-    Extend(&'a str, Vec<Member<'a>>),
+    Extend(&'a str, Vec<FieldOrExtension<'a>>),
     Message(&'a Message),
 }
 
-impl Block<'_> {
+impl Declaration<'_> {
     /// The index of the first message that the block's fields declare.
     fn first_declared(&self) -> Option<usize> {
         match self {
-            Block::Field(member) => member.declares,
-            Block::Oneof(_, members) | Block::Extend(_, members) => {
+            Declaration::Field(member) => member.declares,
+            Declaration::Oneof(_, members) | Declaration::Extend(_, members) => {
                 members.iter().find_map(|member| member.declares)
             }
-            Block::Message(_) => None,
+            Declaration::Message(_) => None,
         }
     }
 }
 
-pub fn blocks<'a>(scope: &Scope<'a>) -> Vec<Block<'a>> {
+pub fn blocks<'a>(scope: &DeclaredItems<'a>) -> Vec<Declaration<'a>> {
     let names = scope.messages.iter().map(|message| message.name.as_str());
     let mut undeclared = Undeclared { scope, indexes: names.zip(0..).collect(), last_taken: None };
     let (fields, extensions) = (field_blocks(&mut undeclared), extend_blocks(&mut undeclared));
@@ -68,44 +68,44 @@ pub fn blocks<'a>(scope: &Scope<'a>) -> Vec<Block<'a>> {
     }
     placed[first_extension..].reverse();
     let left = undeclared.indexes.into_values();
-    placed.extend(left.map(|at| (Some(at), Block::Message(&scope.messages[at]))));
+    placed.extend(left.map(|at| (Some(at), Declaration::Message(&scope.messages[at]))));
     placed.sort_by_key(|(place, _)| *place);
     placed.into_iter().map(|(_, block)| block).collect()
 }
 
-fn field_blocks<'a>(undeclared: &mut Undeclared<'_, 'a>) -> Vec<Block<'a>> {
+fn field_blocks<'a>(undeclared: &mut Undeclared<'_, 'a>) -> Vec<Declaration<'a>> {
     let scope = undeclared.scope;
     let mut blocks = Vec::new();
     let mut blocks_of_oneofs = HashMap::new();
     for field in scope.fields {
         let member = undeclared.member(field);
         let Some(oneof) = field.oneof() else {
-            blocks.push(Block::Field(member));
+            blocks.push(Declaration::Field(member));
             continue;
         };
         let at = *blocks_of_oneofs.entry(oneof).or_insert_with(|| {
-            blocks.push(Block::Oneof(&scope.oneofs[oneof], Vec::new()));
+            blocks.push(Declaration::Oneof(&scope.oneofs[oneof], Vec::new()));
             blocks.len() - 1
         });
-        if let Block::Oneof(_, members) = &mut blocks[at] {
+        if let Declaration::Oneof(_, members) = &mut blocks[at] {
             members.push(member);
         }
     }
     blocks
 }
 
-fn extend_blocks<'a>(undeclared: &mut Undeclared<'_, 'a>) -> Vec<Block<'a>> {
+fn extend_blocks<'a>(undeclared: &mut Undeclared<'_, 'a>) -> Vec<Declaration<'a>> {
     let mut blocks = Vec::new();
     for field in undeclared.scope.extensions {
         let member = undeclared.member(field);
         match blocks.last_mut() {
             // Another message may have to come before a group, so each begins a block.
-            Some(Block::Extend(extendee, members))
+            Some(Declaration::Extend(extendee, members))
                 if *extendee == field.extendee && member.declares.is_none() =>
             {
                 members.push(member);
             }
-            _ => blocks.push(Block::Extend(&field.extendee, vec![member])),
+            _ => blocks.push(Declaration::Extend(&field.extendee, vec![member])),
         }
     }
     blocks
@@ -113,14 +113,14 @@ fn extend_blocks<'a>(undeclared: &mut Undeclared<'_, 'a>) -> Vec<Block<'a>> {
 
 /// The messages of a scope that no field has declared so far.
 struct Undeclared<'s, 'a> {
-    scope: &'s Scope<'a>,
+    scope: &'s DeclaredItems<'a>,
     indexes: HashMap<&'a str, usize>,
     last_taken: Option<usize>,
 }
 
 impl<'a> Undeclared<'_, 'a> {
-    fn member(&mut self, field: &'a Field) -> Member<'a> {
-        Member { field, declares: self.take_type_of(field) }
+    fn member(&mut self, field: &'a Field) -> FieldOrExtension<'a> {
+        FieldOrExtension { field, declares: self.take_type_of(field) }
     }
 
     fn take_type_of(&mut self, field: &Field) -> Option<usize> {

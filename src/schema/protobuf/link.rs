@@ -10,8 +10,8 @@ use super::builtin;
 use super::descriptor::File;
 use super::limits::EXTENSIONS_MAX;
 use super::options::{self, ALLOW_ALIAS};
-use super::scan::Parts;
-use super::source::{CURE, Source};
+use super::scan::PartCounter;
+use super::source::{CURE, ProtoSource};
 use super::types::Types;
 use crate::terms::{Invalid, Referenced};
 
@@ -20,13 +20,13 @@ const OWN_NAME: &str = "";
 
 /// A schema's own file with full names and encoded options, and the types of all its files.
 pub struct Linked {
-    pub source: Source,
+    pub source: ProtoSource,
     pub types: Types,
 }
 
 struct Linker<'a> {
     references: &'a [Referenced<'a>],
-    parts: Parts,
+    parts: PartCounter,
     pool: DescriptorPool,
     imported: Vec<File>,
     /// For each imported file, the files that importing it makes visible: itself, and what it
@@ -37,12 +37,12 @@ struct Linker<'a> {
 pub fn link(text: &str, references: &[Referenced<'_>]) -> Result<Linked, Invalid> {
     let mut linker = Linker {
         references,
-        parts: Parts::default(),
+        parts: PartCounter::default(),
         pool: DescriptorPool::new(),
         imported: Vec::new(),
         exports: BTreeMap::new(),
     };
-    let mut source = Source::read(text, &mut linker.parts).map_err(Invalid)?;
+    let mut source = ProtoSource::read(text, &mut linker.parts).map_err(Invalid)?;
     linker.add(OWN_NAME, &mut source)?;
     if linker.pool.all_extensions().len() > EXTENSIONS_MAX {
         return Err(Invalid(format!(
@@ -57,7 +57,7 @@ pub fn link(text: &str, references: &[Referenced<'_>]) -> Result<Linked, Invalid
 
 impl Linker<'_> {
     /// Links a file after its imports, and returns the files that it imports publicly.
-    fn add(&mut self, name: &str, source: &mut Source) -> Result<BTreeSet<String>, Invalid> {
+    fn add(&mut self, name: &str, source: &mut ProtoSource) -> Result<BTreeSet<String>, Invalid> {
         let (mut visible, mut public) = (BTreeSet::new(), BTreeSet::new());
         for (index, import) in (0..).zip(&source.file.imports) {
             let exports = self.import(name, import)?;
@@ -85,9 +85,8 @@ impl Linker<'_> {
             return exports.clone().ok_or_else(|| fault_in(importer, circle()));
         }
         let mut source = match self.references.iter().rfind(|reference| reference.name == name) {
-            Some(reference) => {
-                Source::read(reference.text, &mut self.parts).map_err(|why| fault_in(name, why))?
-            }
+            Some(reference) => ProtoSource::read(reference.text, &mut self.parts)
+                .map_err(|why| fault_in(name, why))?,
             None => builtin::open(name).ok_or_else(|| {
                 let cure = "register that file, and add a reference with this name";
                 fault_in(importer, format!("the import {name:?} is unknown: {cure}"))

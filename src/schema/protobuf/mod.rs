@@ -56,7 +56,7 @@ use self::descriptor::File;
 use self::link::{Linked, link};
 use self::normalize::normalized;
 use self::options::MAP_ENTRY;
-use self::source::Origin;
+use self::source::FileOrigin;
 use self::types::Types;
 use crate::limits::SCHEMA_BYTES_MAX;
 use crate::terms::{Difference, Invalid, Mismatch, Policy, Referenced};
@@ -64,7 +64,7 @@ use crate::terms::{Difference, Invalid, Mismatch, Policy, Referenced};
 /// The file's name in the descriptor that clients get. They need one, and replace it for imports.
 const SERVED_NAME: &str = "default";
 
-pub struct Schema {
+pub struct ProtobufSchema {
     /// The text as it was sent, or as it was printed from a descriptor.
     text: String,
     /// Whether `text` has comments on lines that its author has laid out.
@@ -73,24 +73,29 @@ pub struct Schema {
     types: Types,
 }
 
-impl Schema {
+impl ProtobufSchema {
     /// Reads `.proto` text, or a `FileDescriptorProto` in Base64, which Python and .NET send.
-    pub fn parse(text: &str, references: &[Referenced<'_>]) -> Result<Schema, Invalid> {
+    pub fn parse(text: &str, references: &[Referenced<'_>]) -> Result<ProtobufSchema, Invalid> {
         let linked = link(text, references)?;
         match linked.source.origin {
-            Origin::Text { has_comments, .. } => Ok(Schema::new(text.into(), has_comments, linked)),
-            Origin::Descriptor => Schema::from_descriptor(&linked, references),
+            FileOrigin::Text { has_comments, .. } => {
+                Ok(ProtobufSchema::new(text.into(), has_comments, linked))
+            }
+            FileOrigin::Descriptor => ProtobufSchema::from_descriptor(&linked, references),
         }
     }
 
-    fn new(text: String, has_comments: bool, linked: Linked) -> Schema {
+    fn new(text: String, has_comments: bool, linked: Linked) -> ProtobufSchema {
         let is_commented = has_comments && text.trim().contains('\n');
-        Schema { text, is_commented, file: linked.source.file, types: linked.types }
+        ProtobufSchema { text, is_commented, file: linked.source.file, types: linked.types }
     }
 
     /// Other clients expect text, so text is what a registry stores. The schema is made from that
     /// text, and is thus the same one that all nodes make later.
-    fn from_descriptor(sent: &Linked, references: &[Referenced<'_>]) -> Result<Schema, Invalid> {
+    fn from_descriptor(
+        sent: &Linked,
+        references: &[Referenced<'_>],
+    ) -> Result<ProtobufSchema, Invalid> {
         let text = print::print(&sent.source.file, &sent.types);
         let bytes = text.len() + references.iter().map(|other| other.text.len()).sum::<usize>();
         if bytes > SCHEMA_BYTES_MAX {
@@ -105,7 +110,7 @@ impl Schema {
             let why = "no .proto text has this descriptor: send what protoc has made, or the text";
             return Err(Invalid(why.into()));
         }
-        Ok(Schema::new(text, false, linked))
+        Ok(ProtobufSchema::new(text, false, linked))
     }
 
     /// Text is stored with its comments. `normalize` only decides which schemas count as equal.
@@ -128,7 +133,7 @@ impl Schema {
         Some(BASE64_STANDARD.encode(bytes))
     }
 
-    pub fn can_read(&self, writer: &Schema, _policy: Policy) -> Vec<Difference> {
+    pub fn can_read(&self, writer: &ProtobufSchema, _policy: Policy) -> Vec<Difference> {
         compatibility::differences(self.side(), writer.side())
     }
 
@@ -154,7 +159,7 @@ impl Schema {
     }
 
     pub fn bytes(&self) -> usize {
-        size_of::<Schema>() + self.text.len() + self.file.encoded_len() + self.types.bytes()
+        size_of::<ProtobufSchema>() + self.text.len() + self.file.encoded_len() + self.types.bytes()
     }
 }
 

@@ -6,7 +6,7 @@ use prost_types::field_descriptor_proto::Type;
 use super::descriptor::{
     Enum, Field, File, Message, NUMBERS_END, Owner, Service, label_word, type_word,
 };
-use super::layout::{Block, Member, Scope, blocks};
+use super::layout::{Declaration, DeclaredItems, FieldOrExtension, blocks};
 use super::print_options::{OptionPrinter, quoted};
 use super::types::Types;
 
@@ -48,27 +48,27 @@ impl Printer<'_> {
         self.wants_gap = true;
         self.option_lines(Owner::File, &file.options);
         let (messages, extensions) = (&file.messages[..], &file.extensions[..]);
-        self.scope(&Scope { name: &name, fields: &[], oneofs: &[], messages, extensions });
+        self.scope(&DeclaredItems { name: &name, fields: &[], oneofs: &[], messages, extensions });
         file.enums.iter().for_each(|declared| self.enumeration(declared));
         file.services.iter().for_each(|service| self.service(service));
     }
 
-    fn scope(&mut self, scope: &Scope) {
+    fn scope(&mut self, scope: &DeclaredItems) {
         for block in blocks(scope) {
             match block {
-                Block::Field(member) => self.member(scope, &member),
-                Block::Oneof(oneof, members) => {
+                Declaration::Field(member) => self.member(scope, &member),
+                Declaration::Oneof(oneof, members) => {
                     self.open(&format!("oneof {}", oneof.name));
                     self.option_lines(Owner::Oneof, &oneof.options);
                     members.iter().for_each(|member| self.member(scope, member));
                     self.close();
                 }
-                Block::Extend(extendee, members) => {
+                Declaration::Extend(extendee, members) => {
                     self.open(&format!("extend {extendee}"));
                     members.iter().for_each(|member| self.member(scope, member));
                     self.close();
                 }
-                Block::Message(message) => {
+                Declaration::Message(message) => {
                     self.message(&format!("message {}", message.name), scope, message);
                 }
             }
@@ -76,7 +76,7 @@ impl Printer<'_> {
     }
 
     /// Prints a message or a group. `head` comes before its brace.
-    fn message(&mut self, head: &str, parent: &Scope, message: &Message) {
+    fn message(&mut self, head: &str, parent: &DeclaredItems, message: &Message) {
         self.open(head);
         self.option_lines(Owner::Message, &message.options);
         let range_text = |start: i32, end: i32| range_text(start, end - 1, NUMBERS_END - 1);
@@ -89,7 +89,7 @@ impl Printer<'_> {
             self.line(&format!("extensions {numbers}{options};"));
         }
         self.wants_gap = true;
-        self.scope(&Scope {
+        self.scope(&DeclaredItems {
             name: &format!("{}.{}", parent.name, message.name),
             fields: &message.fields,
             oneofs: &message.oneofs,
@@ -100,7 +100,7 @@ impl Printer<'_> {
         self.close();
     }
 
-    fn member(&mut self, scope: &Scope, member: &Member) {
+    fn member(&mut self, scope: &DeclaredItems, member: &FieldOrExtension) {
         let field = member.field;
         let label = match field.has_label(self.is_proto3) {
             true => label_word(field.label()) + " ",

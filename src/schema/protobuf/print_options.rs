@@ -11,7 +11,7 @@ use super::descriptor::Owner;
 use super::limits::{BRACKETS_MAX, OPTION_NAME_PARTS_MAX};
 use super::options::{self, float_text, written_value};
 use super::types::{FieldType, Types};
-use super::values::{Fields, Value};
+use super::values::{FieldsByNumber, Value};
 use crate::limits::SCHEMA_BYTES_MAX;
 
 /// The standard options, for files that don't import their declarations.
@@ -56,8 +56,8 @@ impl<'a> OptionPrinter<'a> {
         }
         let name = owner.options_type();
         let types = if self.types.message(&name).is_some() { self.types } else { &STANDARD };
-        let fields = types.message(&name).map(|declared| Fields::read(declared, options));
-        for found in fields.iter().flat_map(Fields::iter) {
+        let fields = types.message(&name).map(|declared| FieldsByNumber::read(declared, options));
+        for found in fields.iter().flat_map(FieldsByNumber::iter) {
             if found.field.name == AS_WRITTEN {
                 continue;
             }
@@ -133,7 +133,7 @@ impl<'a> OptionPrinter<'a> {
         let bytes = if depth > BRACKETS_MAX + OPTION_NAME_PARTS_MAX { &[] } else { bytes };
         out.push('{');
         let mut before = " ";
-        for found in Fields::read(&types.messages[field.target], bytes).iter() {
+        for found in FieldsByNumber::read(&types.messages[field.target], bytes).iter() {
             let name = match found.field {
                 inner if inner.is_extension => &inner.json_name,
                 inner if inner.kind == Type::Group => {

@@ -16,9 +16,9 @@ const COPIED_BYTES_PER_PART: usize = 64;
 
 /// Counts the parts of a schema and its references.
 #[derive(Default)]
-pub struct Parts(usize);
+pub struct PartCounter(usize);
 
-impl Parts {
+impl PartCounter {
     pub fn add(&mut self, count: usize) -> Result<(), String> {
         self.0 = self.0.saturating_add(count);
         if self.0 > SCHEMA_PARTS_MAX {
@@ -65,7 +65,7 @@ enum Statement {
 struct Scanner<'a> {
     rest: &'a str,
     scanned: Scanned,
-    parts: &'a mut Parts,
+    parts: &'a mut PartCounter,
     /// The bytes of names and numbers since the last part.
     part_bytes: usize,
     /// The brackets that must still come, the innermost one last.
@@ -74,7 +74,7 @@ struct Scanner<'a> {
 }
 
 /// Returns the text for the parser, or the cause and the cure with their line.
-pub fn scan(text: &str, parts: &mut Parts) -> Result<Scanned, String> {
+pub fn scan(text: &str, parts: &mut PartCounter) -> Result<Scanned, String> {
     let mut scanner = Scanner {
         rest: text.trim_start_matches('\u{feff}'),
         scanned: Scanned { text: String::new(), has_comments: false },

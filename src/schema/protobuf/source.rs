@@ -10,7 +10,7 @@ use prost_types::field_descriptor_proto::Type;
 use super::descriptor::{Enum, Field, File, Message, camel_case};
 use super::encoding::raw_fields;
 use super::limits::NESTING_MAX;
-use super::scan::{BEFORE_RESERVED_NAME, Parts, line_at, scan};
+use super::scan::{BEFORE_RESERVED_NAME, PartCounter, line_at, scan};
 use super::{options, validate};
 
 /// The cure for a fault that a library has found and described.
@@ -19,23 +19,23 @@ const NO_EDITIONS: &str = "editions aren't supported: write the file in proto3 o
 const NO_DESCRIPTOR: &str =
     "this is neither .proto text nor a FileDescriptorProto in Base64: send one of these";
 
-pub struct Source {
+pub struct ProtoSource {
     pub file: File,
-    pub origin: Origin,
+    pub origin: FileOrigin,
 }
 
-pub enum Origin {
+pub enum FileOrigin {
     Text { has_comments: bool, positions: SourceCodeInfo },
     Descriptor,
 }
 
-impl Source {
+impl ProtoSource {
     /// Reads and validates a file. The error is a cause and a cure.
-    pub fn read(text: &str, parts: &mut Parts) -> Result<Source, String> {
+    pub fn read(text: &str, parts: &mut PartCounter) -> Result<ProtoSource, String> {
         // Each statement of the text has a semicolon or a brace, and so it can't pass for Base64.
         let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte);
         let mut source = if text.trim().bytes().all(is_base64) {
-            Source { file: from_base64(text, parts)?, origin: Origin::Descriptor }
+            ProtoSource { file: from_base64(text, parts)?, origin: FileOrigin::Descriptor }
         } else {
             from_text(text, parts)?
         };
@@ -48,21 +48,21 @@ impl Source {
     /// Encodes the options that `pool` declares. A descriptor has them encoded already, and any
     /// text of options in it hasn't passed the scanner.
     pub fn interpret_options(&mut self, pool: &DescriptorPool) {
-        if matches!(self.origin, Origin::Text { .. }) {
+        if matches!(self.origin, FileOrigin::Text { .. }) {
             options::interpret(&mut self.file, pool);
         }
     }
 
     /// The line of the element that has this path in the descriptor.
     pub fn line_of(&self, path: &[i32]) -> Option<i32> {
-        let Origin::Text { positions, .. } = &self.origin else { return None };
+        let FileOrigin::Text { positions, .. } = &self.origin else { return None };
         let around = positions.location.iter().filter(|place| path.starts_with(&place.path));
         let nearest = around.max_by_key(|place| place.path.len())?;
         nearest.span.first().map(|line| line + 1)
     }
 }
 
-fn from_text(text: &str, parts: &mut Parts) -> Result<Source, String> {
+fn from_text(text: &str, parts: &mut PartCounter) -> Result<ProtoSource, String> {
     let scanned = scan(text, parts)?;
     if scanned.text.trim_start().starts_with("edition") {
         return Err(NO_EDITIONS.into());
@@ -75,7 +75,10 @@ fn from_text(text: &str, parts: &mut Parts) -> Result<Source, String> {
     let positions = parsed.source_code_info.take().unwrap_or_default();
     let mut file = File::decode(&parsed.encode_to_vec()[..]).map_err(|error| error.to_string())?;
     restore_reserved_names(&mut file.messages, &mut file.enums);
-    Ok(Source { file, origin: Origin::Text { has_comments: scanned.has_comments, positions } })
+    Ok(ProtoSource {
+        file,
+        origin: FileOrigin::Text { has_comments: scanned.has_comments, positions },
+    })
 }
 
 /// Removes the letter that the scanner has put before each reserved name.
@@ -90,7 +93,7 @@ fn restore_reserved_names(messages: &mut [Message], enums: &mut [Enum]) {
     }
 }
 
-fn from_base64(text: &str, parts: &mut Parts) -> Result<File, String> {
+fn from_base64(text: &str, parts: &mut PartCounter) -> Result<File, String> {
     let joined: String = text.split_whitespace().collect();
     let bytes = BASE64_STANDARD.decode(joined).map_err(|_| NO_DESCRIPTOR)?;
     count_parts(&bytes, Level::File, parts)?;
@@ -111,7 +114,7 @@ enum Level {
 }
 
 /// Counts before decoding, since two bytes of a descriptor can become hundreds in memory.
-fn count_parts(bytes: &[u8], level: Level, parts: &mut Parts) -> Result<(), String> {
+fn count_parts(bytes: &[u8], level: Level, parts: &mut PartCounter) -> Result<(), String> {
     const NAME: u32 = 1;
     for field in raw_fields(bytes).filter(|field| field.number != NAME) {
         parts.add(1)?;

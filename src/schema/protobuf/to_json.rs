@@ -14,57 +14,57 @@ use serde::Serialize;
 use super::check;
 use super::mismatch::{in_field, in_item, mismatch};
 use super::types::{FieldType, MessageType, Types};
-use super::values::{Fields, Occurrences, Value};
-use super::well_known::{BYTES_KEY, Form, TYPE_KEY, VALUE_KEY, is_null_value, type_name};
+use super::values::{FieldsByNumber, Occurrences, Value};
+use super::well_known::{BYTES_KEY, JsonForm, TYPE_KEY, VALUE_KEY, is_null_value, type_name};
 use crate::limits::CONVERTED_BYTES_MAX;
 use crate::terms::Mismatch;
 
 /// A message that `check` refuses is refused here too, since its JSON would lack something.
 pub fn to_json(types: &Types, message: &MessageType, bytes: &[u8]) -> Result<Vec<u8>, Mismatch> {
     check::message(types, message, bytes, 0)?;
-    let mut writer = Writer { types, out: Vec::new() };
+    let mut writer = JsonWriter { types, out: Vec::new() };
     writer.message(message, bytes, 0)?;
     writer.check_size()?;
     Ok(writer.out)
 }
 
-struct Writer<'a> {
+struct JsonWriter<'a> {
     types: &'a Types,
     out: Vec<u8>,
 }
 
-impl Writer<'_> {
+impl JsonWriter<'_> {
     fn message(
         &mut self,
         message: &MessageType,
         bytes: &[u8],
         depth: usize,
     ) -> Result<(), Mismatch> {
-        let mut fields = Fields::read(message, bytes);
-        match Form::of(message) {
-            Form::Unwrapped => self.field(&fields.take(&message.fields[0]), depth),
-            Form::Value => self.any_json(&fields, depth),
-            Form::Any => {
+        let mut fields = FieldsByNumber::read(message, bytes);
+        match JsonForm::of(message) {
+            JsonForm::Unwrapped => self.field(&fields.take(&message.fields[0]), depth),
+            JsonForm::Value => self.any_json(&fields, depth),
+            JsonForm::Any => {
                 let [url, payload] = [0, 1].map(|at| fields.take(&message.fields[at]).single());
                 self.any(&String::from_utf8_lossy(url.bytes()), payload.bytes(), depth)
             }
             // A time that is out of range is still shown, as an object.
-            Form::Text(form) => match form.print(bytes) {
+            JsonForm::Text(form) => match form.print(bytes) {
                 Some(text) => self.write(&text),
                 None => self.object(&fields, depth),
             },
-            Form::Plain => self.object(&fields, depth),
+            JsonForm::Plain => self.object(&fields, depth),
         }
     }
 
-    fn object(&mut self, fields: &Fields, depth: usize) -> Result<(), Mismatch> {
+    fn object(&mut self, fields: &FieldsByNumber, depth: usize) -> Result<(), Mismatch> {
         self.out.push(b'{');
         self.members(fields, depth)?;
         self.out.push(b'}');
         Ok(())
     }
 
-    fn members(&mut self, fields: &Fields, depth: usize) -> Result<(), Mismatch> {
+    fn members(&mut self, fields: &FieldsByNumber, depth: usize) -> Result<(), Mismatch> {
         for found in fields.iter().filter(|found| found.is_set()) {
             self.key(&found.field.json_name)?;
             self.field(found, depth).map_err(|inner| in_field(found.field, inner))?;
@@ -98,13 +98,14 @@ impl Writer<'_> {
         // Of entries with one key, the last counts.
         let mut entries = IndexMap::new();
         for entry in found.values() {
-            let name = key_text(&Fields::read(entry_type, entry.bytes()).take(key).single());
+            let name =
+                key_text(&FieldsByNumber::read(entry_type, entry.bytes()).take(key).single());
             entries.insert(name, entry);
         }
         self.out.push(b'{');
         for (name, entry) in &entries {
             self.key(name)?;
-            let item = Fields::read(entry_type, entry.bytes()).take(value).single();
+            let item = FieldsByNumber::read(entry_type, entry.bytes()).take(value).single();
             self.value(value, &item, depth).map_err(|inner| in_item(name, inner))?;
         }
         self.out.push(b'}');
@@ -145,7 +146,7 @@ impl Writer<'_> {
     }
 
     /// Writes a `google.protobuf.Value`.
-    fn any_json(&mut self, fields: &Fields, depth: usize) -> Result<(), Mismatch> {
+    fn any_json(&mut self, fields: &FieldsByNumber, depth: usize) -> Result<(), Mismatch> {
         let found =
             fields.iter().next().ok_or_else(|| mismatch("a Value without a kind has no JSON"))?;
         match found.single() {
@@ -165,8 +166,8 @@ impl Writer<'_> {
             let (types, depth) = (self.types, depth + 1);
             let fits = |known: &&MessageType| check::message(types, known, payload, depth).is_ok();
             match types.message(type_name(url)).filter(fits) {
-                Some(known) if Form::of(known) == Form::Plain => {
-                    self.members(&Fields::read(known, payload), depth)?;
+                Some(known) if JsonForm::of(known) == JsonForm::Plain => {
+                    self.members(&FieldsByNumber::read(known, payload), depth)?;
                 }
                 Some(known) => {
                     self.key(VALUE_KEY)?;

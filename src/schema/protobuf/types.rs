@@ -72,7 +72,7 @@ pub struct EnumType {
 }
 
 /// What declares enums and extensions: a file or a message.
-struct Scope<'a> {
+struct DeclaringScope<'a> {
     name: String,
     file: &'a File,
     /// The fields of a message, and the extensions that are declared here.
@@ -91,7 +91,7 @@ impl Types {
                 (types.outermost, types.own_count) = (outermost, types.messages.len());
             }
             let (name, fields) = (file.package.clone(), [&[][..], &file.extensions]);
-            scopes.push(Scope { name, file, fields, enums: &file.enums });
+            scopes.push(DeclaringScope { name, file, fields, enums: &file.enums });
         }
         let mut enums = HashMap::new();
         for scope in &scopes {
@@ -116,7 +116,7 @@ impl Types {
         scope: &str,
         messages: &'a [Message],
         file: &'a File,
-        scopes: &mut Vec<Scope<'a>>,
+        scopes: &mut Vec<DeclaringScope<'a>>,
     ) -> Vec<usize> {
         let mut indexes = Vec::new();
         for message in messages {
@@ -138,14 +138,14 @@ impl Types {
             self.messages[index].nested_without_entries = others.collect();
             self.messages[index].nested = nested;
             let fields = [&message.fields[..], &message.extensions];
-            scopes.push(Scope { name, file, fields, enums: &message.enums });
+            scopes.push(DeclaringScope { name, file, fields, enums: &message.enums });
         }
         indexes
     }
 
     fn add_field(
         &mut self,
-        scope: &Scope<'_>,
+        scope: &DeclaringScope<'_>,
         field: &Field,
         enums: &HashMap<String, usize>,
     ) -> Result<(), String> {
@@ -322,7 +322,7 @@ impl FieldType {
 }
 
 impl EnumType {
-    fn new(scope: &Scope<'_>, declared: &Enum) -> EnumType {
+    fn new(scope: &DeclaringScope<'_>, declared: &Enum) -> EnumType {
         let values = declared.values.iter();
         EnumType {
             name: full_name(&scope.name, &declared.name),

@@ -41,10 +41,10 @@ pub struct Occurrences<'a> {
 }
 
 /// The fields that a message has, by their numbers.
-pub struct Fields<'a>(BTreeMap<u32, Occurrences<'a>>);
+pub struct FieldsByNumber<'a>(BTreeMap<u32, Occurrences<'a>>);
 
-impl<'a> Fields<'a> {
-    pub fn read(message: &'a MessageType, bytes: &'a [u8]) -> Fields<'a> {
+impl<'a> FieldsByNumber<'a> {
+    pub fn read(message: &'a MessageType, bytes: &'a [u8]) -> FieldsByNumber<'a> {
         let mut found = BTreeMap::new();
         let mut chosen_in_oneofs = BTreeMap::new();
         for raw in raw_fields(bytes) {
@@ -58,7 +58,7 @@ impl<'a> Fields<'a> {
             }
             found.entry(raw.number).or_insert_with(|| Occurrences::none(field)).raws.push(raw);
         }
-        Fields(found)
+        FieldsByNumber(found)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Occurrences<'a>> {

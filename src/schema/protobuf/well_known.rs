@@ -21,7 +21,7 @@ const TIMESTAMP_SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_4
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
 #[derive(Clone, Copy, PartialEq)]
-pub enum Form {
+pub enum JsonForm {
     /// An object with the fields.
     Plain,
     /// The value of its only field: a wrapper, `Struct` or `ListValue`.
@@ -39,34 +39,36 @@ pub enum TextForm {
     FieldMask,
 }
 
-impl Form {
-    pub fn of(message: &MessageType) -> Form {
+impl JsonForm {
+    pub fn of(message: &MessageType) -> JsonForm {
         use Type::{Bool, Bytes, Double, Enum, Float, Int32, Int64, Message, String};
-        let Some(name) = message.name.strip_prefix("google.protobuf.") else { return Form::Plain };
-        let (form, kinds): (Form, &[Type]) = match name {
-            "Any" => (Form::Any, &[String, Bytes]),
-            "Timestamp" => (Form::Text(TextForm::Timestamp), &[Int64, Int32]),
-            "Duration" => (Form::Text(TextForm::Duration), &[Int64, Int32]),
-            "FieldMask" => (Form::Text(TextForm::FieldMask), &[String]),
-            "Value" => (Form::Value, &[Enum, Double, String, Bool, Message, Message]),
-            "Struct" | "ListValue" => (Form::Unwrapped, &[Message]),
-            "BoolValue" => (Form::Unwrapped, &[Bool]),
-            "BytesValue" => (Form::Unwrapped, &[Bytes]),
-            "DoubleValue" => (Form::Unwrapped, &[Double]),
-            "FloatValue" => (Form::Unwrapped, &[Float]),
-            "Int32Value" => (Form::Unwrapped, &[Int32]),
-            "Int64Value" => (Form::Unwrapped, &[Int64]),
-            "StringValue" => (Form::Unwrapped, &[String]),
-            "UInt32Value" => (Form::Unwrapped, &[Type::Uint32]),
-            "UInt64Value" => (Form::Unwrapped, &[Type::Uint64]),
-            _ => return Form::Plain,
+        let Some(name) = message.name.strip_prefix("google.protobuf.") else {
+            return JsonForm::Plain;
+        };
+        let (form, kinds): (JsonForm, &[Type]) = match name {
+            "Any" => (JsonForm::Any, &[String, Bytes]),
+            "Timestamp" => (JsonForm::Text(TextForm::Timestamp), &[Int64, Int32]),
+            "Duration" => (JsonForm::Text(TextForm::Duration), &[Int64, Int32]),
+            "FieldMask" => (JsonForm::Text(TextForm::FieldMask), &[String]),
+            "Value" => (JsonForm::Value, &[Enum, Double, String, Bool, Message, Message]),
+            "Struct" | "ListValue" => (JsonForm::Unwrapped, &[Message]),
+            "BoolValue" => (JsonForm::Unwrapped, &[Bool]),
+            "BytesValue" => (JsonForm::Unwrapped, &[Bytes]),
+            "DoubleValue" => (JsonForm::Unwrapped, &[Double]),
+            "FloatValue" => (JsonForm::Unwrapped, &[Float]),
+            "Int32Value" => (JsonForm::Unwrapped, &[Int32]),
+            "Int64Value" => (JsonForm::Unwrapped, &[Int64]),
+            "StringValue" => (JsonForm::Unwrapped, &[String]),
+            "UInt32Value" => (JsonForm::Unwrapped, &[Type::Uint32]),
+            "UInt64Value" => (JsonForm::Unwrapped, &[Type::Uint64]),
+            _ => return JsonForm::Plain,
         };
         // A schema may declare something else under these names.
         let is_list = matches!(name, "FieldMask" | "Struct" | "ListValue");
         let fields = message.fields.iter();
         let found = fields.map(|field| (field.number, field.kind, field.is_repeated()));
         let expected = (1..).zip(kinds).map(|(number, kind)| (number, *kind, is_list));
-        if found.eq(expected) && message.required_count == 0 { form } else { Form::Plain }
+        if found.eq(expected) && message.required_count == 0 { form } else { JsonForm::Plain }
     }
 }
 

@@ -2,18 +2,18 @@
 
 use super::limits::{REGISTRY_BATCH_BYTES_MAX, REGISTRY_BYTES_MAX, REGISTRY_ENTRIES_MAX};
 use super::queries::{Deleted, Which};
-use super::records::{Floor, Key, Record};
-use super::refusal::{Code, Refusal};
+use super::records::{Floor, RecordKey, RecordToAppend};
+use super::refusal::{Code, RegistryRefusal};
 use super::settings::{Config, Mode};
-use super::state::{State, Version};
+use super::state::{RegistryState, Version};
 use super::subject;
 
 /// A decision. It only holds if its records are appended at `end`, as one batch.
 #[derive(Debug)]
-pub struct Change<T> {
+pub struct RegistryChange<T> {
     pub end: i64,
     /// Empty if all is already as it was asked for.
-    pub records: Vec<Record>,
+    pub records: Vec<RecordToAppend>,
     pub outcome: T,
 }
 
@@ -36,7 +36,7 @@ pub struct Lineage {
 /// About the bytes of a record in a batch, beside its key and its value.
 const RECORD_OVERHEAD_BYTES: usize = 16;
 
-impl State {
+impl RegistryState {
     /// Deletes one version, and returns its number.
     pub fn delete_version(
         &self,
@@ -44,7 +44,7 @@ impl State {
         which: Which,
         deletion: Deletion,
         lineage: &Lineage,
-    ) -> Result<Change<i32>, Refusal> {
+    ) -> Result<RegistryChange<i32>, RegistryRefusal> {
         let is_latest_live = which == Which::Latest && deletion == Deletion::Soft;
         let deleted = if is_latest_live { Deleted::Hidden } else { Deleted::Included };
         let version = self.version(subject, which, deleted)?;
@@ -64,7 +64,7 @@ impl State {
         subject: &str,
         deletion: Deletion,
         lineage: &Lineage,
-    ) -> Result<Change<Vec<i32>>, Refusal> {
+    ) -> Result<RegistryChange<Vec<i32>>, RegistryRefusal> {
         let all = self.versions(subject, Deleted::Included)?;
         let live = Vec::from_iter(all.iter().filter(|version| !version.is_deleted).cloned());
         let versions = match (deletion, live.is_empty()) {
@@ -91,7 +91,7 @@ impl State {
         scope: &str,
         config: Config,
         lineage: &Lineage,
-    ) -> Result<Change<Config>, Refusal> {
+    ) -> Result<RegistryChange<Config>, RegistryRefusal> {
         self.check_writable(scope)?;
         let old = self.configs.get(scope);
         if old.is_none() {
@@ -99,18 +99,25 @@ impl State {
         }
         let before = old.cloned().unwrap_or_default();
         let new = config.over(&before);
-        let record = (old != Some(&new)).then(|| Record::config(scope, &new));
+        let record = (old != Some(&new)).then(|| RecordToAppend::config(scope, &new));
         self.change(Vec::from_iter(record), before, 0, lineage)
     }
 
     /// Removes the settings of a scope, and returns them.
-    pub fn delete_config(&self, scope: &str, lineage: &Lineage) -> Result<Change<Config>, Refusal> {
+    pub fn delete_config(
+        &self,
+        scope: &str,
+        lineage: &Lineage,
+    ) -> Result<RegistryChange<Config>, RegistryRefusal> {
         self.check_writable(scope)?;
         match self.configs.get(scope) {
-            Some(old) => {
-                self.change(self.tombstones(Key::Config(scope.into())), old.clone(), 0, lineage)
-            }
-            None if subject::topic_of(scope).is_some() => Err(Refusal::no_subject(scope)),
+            Some(old) => self.change(
+                self.tombstones(RecordKey::Config(scope.into())),
+                old.clone(),
+                0,
+                lineage,
+            ),
+            None if subject::topic_of(scope).is_some() => Err(RegistryRefusal::no_subject(scope)),
             None => self.change(Vec::new(), self.config(scope), 0, lineage),
         }
     }
@@ -123,7 +130,7 @@ impl State {
         mode: Mode,
         force: bool,
         lineage: &Lineage,
-    ) -> Result<Change<Option<Mode>>, Refusal> {
+    ) -> Result<RegistryChange<Option<Mode>>, RegistryRefusal> {
         let old = self.modes.get(scope).copied();
         if old.is_none() {
             subject::check(scope).and_then(|()| self.check_room(0))?;
@@ -134,15 +141,21 @@ impl State {
                 "Cannot import, since there are subjects already: set force=true if that is meant.",
             ));
         }
-        let record = (old != Some(mode)).then(|| Record::mode(scope, mode));
+        let record = (old != Some(mode)).then(|| RecordToAppend::mode(scope, mode));
         self.change(Vec::from_iter(record), old, 0, lineage)
     }
 
     /// Removes the mode of a scope, and returns it.
-    pub fn delete_mode(&self, scope: &str, lineage: &Lineage) -> Result<Change<Mode>, Refusal> {
+    pub fn delete_mode(
+        &self,
+        scope: &str,
+        lineage: &Lineage,
+    ) -> Result<RegistryChange<Mode>, RegistryRefusal> {
         match self.modes.get(scope) {
-            Some(old) => self.change(self.tombstones(Key::Mode(scope.into())), *old, 0, lineage),
-            None if subject::topic_of(scope).is_some() => Err(Refusal::no_subject(scope)),
+            Some(old) => {
+                self.change(self.tombstones(RecordKey::Mode(scope.into())), *old, 0, lineage)
+            }
+            None if subject::topic_of(scope).is_some() => Err(RegistryRefusal::no_subject(scope)),
             None => self.change(Vec::new(), self.mode(scope), 0, lineage),
         }
     }
@@ -154,7 +167,7 @@ impl State {
         deletion: Deletion,
         outcome: T,
         lineage: &Lineage,
-    ) -> Result<Change<T>, Refusal> {
+    ) -> Result<RegistryChange<T>, RegistryRefusal> {
         let subject = &*versions[0].subject;
         self.check_writable(subject)?;
         self.check_unreferenced(versions, deletion)?;
@@ -164,33 +177,38 @@ impl State {
         let (mut records, mut highest_id) = (Vec::new(), 0_u32);
         match (deletion, versions) {
             (Deletion::Soft, [one]) => {
-                records.push(Record::schema(subject, one.number, &one.stored, true))
+                records.push(RecordToAppend::schema(subject, one.number, &one.stored, true))
             }
             (Deletion::Soft, _) => {
                 // This replaces an earlier record of its kind, so it covers those versions, too.
-                records.push(Record::delete_subject(subject, all[all.len() - 1].number));
+                records.push(RecordToAppend::delete_subject(subject, all[all.len() - 1].number));
             }
             (Deletion::Permanent, _) => {
                 for version in versions {
-                    records.extend(self.tombstones(Key::Schema(subject.into(), version.number)));
+                    records
+                        .extend(self.tombstones(RecordKey::Schema(subject.into(), version.number)));
                     highest_id = highest_id.max(version.stored.id);
                 }
                 if is_whole {
-                    records.extend(self.tombstones(Key::DeleteSubject(subject.into())));
+                    records.extend(self.tombstones(RecordKey::DeleteSubject(subject.into())));
                 }
             }
         }
         if is_whole && self.configs.contains_key(subject) {
-            records.extend(self.tombstones(Key::Config(subject.into())));
+            records.extend(self.tombstones(RecordKey::Config(subject.into())));
         }
         if is_whole && self.modes.contains_key(subject) {
-            records.extend(self.tombstones(Key::Mode(subject.into())));
+            records.extend(self.tombstones(RecordKey::Mode(subject.into())));
         }
         self.change(records, outcome, highest_id, lineage)
     }
 
     /// The id of a hidden version still resolves, so that version needs its references.
-    fn check_unreferenced(&self, versions: &[Version], deletion: Deletion) -> Result<(), Refusal> {
+    fn check_unreferenced(
+        &self,
+        versions: &[Version],
+        deletion: Deletion,
+    ) -> Result<(), RegistryRefusal> {
         let goes_too = |user: &Version| {
             user.subject == versions[0].subject
                 && versions.binary_search_by_key(&user.number, |version| version.number).is_ok()
@@ -209,7 +227,7 @@ impl State {
         )))
     }
 
-    pub(super) fn check_writable(&self, scope: &str) -> Result<(), Refusal> {
+    pub(super) fn check_writable(&self, scope: &str) -> Result<(), RegistryRefusal> {
         if !matches!(self.mode(scope), Mode::ReadOnly | Mode::ReadOnlyOverride) {
             return Ok(());
         }
@@ -220,7 +238,7 @@ impl State {
     }
 
     /// Refuses one more entry with these bytes, if the registry is full.
-    pub(super) fn check_room(&self, bytes: usize) -> Result<(), Refusal> {
+    pub(super) fn check_room(&self, bytes: usize) -> Result<(), RegistryRefusal> {
         let entries = self.versions + self.configs.len() + self.modes.len();
         if entries < REGISTRY_ENTRIES_MAX && self.bytes + bytes <= REGISTRY_BYTES_MAX {
             return Ok(());
@@ -245,17 +263,17 @@ impl State {
     /// Completes a batch. `removed_id` is the highest id that its tombstones may take away.
     pub(super) fn change<T>(
         &self,
-        mut records: Vec<Record>,
+        mut records: Vec<RecordToAppend>,
         outcome: T,
         removed_id: u32,
         lineage: &Lineage,
-    ) -> Result<Change<T>, Refusal> {
+    ) -> Result<RegistryChange<T>, RegistryRefusal> {
         let mut floor = self.floor_in(lineage);
         floor.highest_id = floor.highest_id.max(removed_id);
         if !records.is_empty() && floor != self.floor {
-            records.push(Record::floor(&floor));
+            records.push(RecordToAppend::floor(&floor));
         }
-        let bytes = |record: &Record| {
+        let bytes = |record: &RecordToAppend| {
             record.key.len() + record.value.as_ref().map_or(0, Vec::len) + RECORD_OVERHEAD_BYTES
         };
         if records.iter().map(bytes).sum::<usize>() > REGISTRY_BATCH_BYTES_MAX {
@@ -264,6 +282,6 @@ impl State {
                  schema, or delete the versions one by one."
             )));
         }
-        Ok(Change { end: self.end, records, outcome })
+        Ok(RegistryChange { end: self.end, records, outcome })
     }
 }

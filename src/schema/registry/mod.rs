@@ -1,7 +1,7 @@
 //! The state of the schema registry, and its decisions.
 //!
 //! The state is a function of the records in the topic `_schemas`. A decision changes nothing: it
-//! returns a [`Change`], whose records count once they were appended and read back.
+//! returns a [`RegistryChange`], whose records count once they were appended and read back.
 //!
 //! - `records`: the keys and values of the topic, in Confluent's format
 //! - `content`: a schema with its references, metadata and GUID
@@ -33,28 +33,28 @@ mod tests;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
-use crate::wire::Name;
-pub use changes::{Change, Deletion, Lineage};
-pub use content::{Content, Described, Document, Guid, Metadata, Reference, Stored};
+use crate::wire::SchemaName;
+pub use changes::{Deletion, Lineage, RegistryChange};
+pub use content::{Content, Described, Document, Guid, Metadata, Reference, StoredSchema};
 pub use queries::{Absence, Deleted, Which};
-pub use records::{Record, Skipped};
-pub use refusal::{Code, Refusal};
+pub use records::{RecordToAppend, Skipped};
+pub use refusal::{Code, RegistryRefusal};
 pub use register::Proposal;
 pub use settings::{Config, Level, Mode};
-pub use state::{State, Version};
+pub use state::{RegistryState, Version};
 
 /// The registry of a node, which all its threads share. No lock is held while a schema is parsed or
 /// compared.
 #[derive(Default)]
 pub struct Registry {
-    state: RwLock<State>,
+    state: RwLock<RegistryState>,
     cache: Mutex<parsed::Cache>,
-    index: Mutex<equal::Index>,
+    index: Mutex<equal::DigestIndex>,
 }
 
 impl Registry {
     /// The state. No record is applied until the guard is dropped.
-    pub fn state(&self) -> RwLockReadGuard<'_, State> {
+    pub fn state(&self) -> RwLockReadGuard<'_, RegistryState> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -80,7 +80,11 @@ impl Registry {
     }
 
     /// The schema that a record names, if it is a version of the subject that isn't deleted.
-    pub fn live_version(&self, subject: &str, name: Name) -> Result<Arc<Stored>, Absence> {
+    pub fn live_version(
+        &self,
+        subject: &str,
+        name: SchemaName,
+    ) -> Result<Arc<StoredSchema>, Absence> {
         self.state().live_version(subject, name)
     }
 

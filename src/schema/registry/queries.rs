@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::content::{Guid, Stored};
-use super::refusal::{Code, Refusal};
+use super::content::{Guid, StoredSchema};
+use super::refusal::{Code, RegistryRefusal};
 use super::settings::{Config, Mode};
-use super::state::{State, Version};
+use super::state::{RegistryState, Version};
 use super::subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
-use crate::wire::Name;
+use crate::wire::SchemaName;
 
 /// Whether a question is about deleted versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub enum Which {
 
 impl Which {
     /// Reads a step of a path.
-    pub fn parse(text: &str) -> Result<Which, Refusal> {
+    pub fn parse(text: &str) -> Result<Which, RegistryRefusal> {
         match text.trim().parse::<i32>() {
             _ if text.eq_ignore_ascii_case("latest") => Ok(Which::Latest),
             Ok(-1) => Ok(Which::Latest),
@@ -57,14 +57,18 @@ pub enum Absence {
     Deleted,
 }
 
-impl State {
+impl RegistryState {
     /// All versions of a subject in order, with the deleted ones.
     pub fn all_versions(&self, subject: &str) -> &[Version] {
         self.subjects.get(subject).map_or(&[], Vec::as_slice)
     }
 
     /// The versions of a subject in order. A subject without any isn't found.
-    pub fn versions(&self, subject: &str, deleted: Deleted) -> Result<Vec<Version>, Refusal> {
+    pub fn versions(
+        &self,
+        subject: &str,
+        deleted: Deleted,
+    ) -> Result<Vec<Version>, RegistryRefusal> {
         let all = self.existing(subject, deleted)?.iter();
         Ok(all.filter(|version| deleted.takes(version.is_deleted)).cloned().collect())
     }
@@ -75,11 +79,13 @@ impl State {
         subject: &str,
         which: Which,
         deleted: Deleted,
-    ) -> Result<&Version, Refusal> {
+    ) -> Result<&Version, RegistryRefusal> {
         let all = self.existing(subject, deleted)?;
         let is_taken = |version: &&Version| deleted.takes(version.is_deleted);
         match which {
-            Which::Latest => all.iter().rfind(is_taken).ok_or_else(|| Refusal::no_subject(subject)),
+            Which::Latest => {
+                all.iter().rfind(is_taken).ok_or_else(|| RegistryRefusal::no_subject(subject))
+            }
             Which::Number(number) => self.at(subject, number).filter(is_taken).ok_or_else(|| {
                 Code::NoVersion.because(format!("Version {number} not found in '{subject}'."))
             }),
@@ -104,7 +110,7 @@ impl State {
 
     /// The schema with an id, in the context of `subject`. Clients that know nothing of contexts
     /// name a subject without one, so such a subject is also looked for in the others.
-    pub fn by_id(&self, id: u32, subject: &str) -> Option<&Arc<Stored>> {
+    pub fn by_id(&self, id: u32, subject: &str) -> Option<&Arc<StoredSchema>> {
         let (own, name) = subject::split(subject);
         let in_own = self.contexts.get(own).and_then(|context| context.schemas.get(&id));
         if in_own.is_some() || own != DEFAULT_CONTEXT || name.is_empty() {
@@ -117,13 +123,16 @@ impl State {
     }
 
     /// The schemas with a GUID. They are equal, but for their ids and contexts.
-    pub fn by_guid(&self, guid: Guid) -> impl Iterator<Item = &Arc<Stored>> {
+    pub fn by_guid(&self, guid: Guid) -> impl Iterator<Item = &Arc<StoredSchema>> {
         let serials = self.guids.range((guid, 0)..=(guid, u64::MAX));
         serials.filter_map(|(_, serial)| Some(&self.by_serial.get(serial)?.1))
     }
 
     /// The versions that have this schema, in the order of their subjects.
-    pub fn uses<'a>(&'a self, stored: &Stored) -> impl Iterator<Item = &'a Version> + use<'a> {
+    pub fn uses<'a>(
+        &'a self,
+        stored: &StoredSchema,
+    ) -> impl Iterator<Item = &'a Version> + use<'a> {
         let (id, context) = (stored.id, self.context_of(stored));
         let context = context.and_then(|name| self.contexts.get(name));
         let places = context.into_iter().flat_map(move |context| context.places(id));
@@ -133,7 +142,7 @@ impl State {
     /// The versions of one subject that have this schema.
     pub fn uses_in<'a>(
         &'a self,
-        stored: &Stored,
+        stored: &StoredSchema,
         subject: &str,
     ) -> impl Iterator<Item = &'a Version> + use<'a> {
         let serial = stored.serial;
@@ -163,7 +172,7 @@ impl State {
     }
 
     /// The settings that were made for a subject or a context itself.
-    pub fn own_config(&self, scope: &str) -> Result<&Config, Refusal> {
+    pub fn own_config(&self, scope: &str) -> Result<&Config, RegistryRefusal> {
         self.configs.get(scope).ok_or_else(|| {
             Code::NoConfig
                 .because(format!("Subject '{scope}' has no compatibility settings of its own."))
@@ -179,7 +188,7 @@ impl State {
     }
 
     /// The mode that was set for a subject or a context itself.
-    pub fn own_mode(&self, scope: &str) -> Result<Mode, Refusal> {
+    pub fn own_mode(&self, scope: &str) -> Result<Mode, RegistryRefusal> {
         let none = || Code::NoMode.because(format!("Subject '{scope}' has no mode of its own."));
         self.modes.get(scope).copied().ok_or_else(none)
     }
@@ -198,13 +207,17 @@ impl State {
         self.associations.values()
     }
 
-    pub(super) fn live_version(&self, subject: &str, name: Name) -> Result<Arc<Stored>, Absence> {
+    pub(super) fn live_version(
+        &self,
+        subject: &str,
+        name: SchemaName,
+    ) -> Result<Arc<StoredSchema>, Absence> {
         let named = match name {
-            Name::Id(id) => {
+            SchemaName::Id(id) => {
                 let context = self.contexts.get(subject::split(subject).0);
                 Vec::from_iter(context.and_then(|context| context.schemas.get(&id)))
             }
-            Name::Guid(guid) => self.by_guid(guid).collect(),
+            SchemaName::Guid(guid) => self.by_guid(guid).collect(),
         };
         let mut absence =
             if named.is_empty() { Absence::UnknownSchema } else { Absence::OtherSubject };
@@ -218,7 +231,7 @@ impl State {
     }
 
     /// The context of a schema, unless it has been deleted for good.
-    pub fn context_of(&self, stored: &Stored) -> Option<&str> {
+    pub fn context_of(&self, stored: &StoredSchema) -> Option<&str> {
         self.by_serial.get(&stored.serial).map(|(context, _)| &**context)
     }
 
@@ -227,11 +240,11 @@ impl State {
         all.get(all.binary_search_by_key(&number, |version| version.number).ok()?)
     }
 
-    fn existing(&self, subject: &str, deleted: Deleted) -> Result<&[Version], Refusal> {
+    fn existing(&self, subject: &str, deleted: Deleted) -> Result<&[Version], RegistryRefusal> {
         let all = self.all_versions(subject);
         match all.iter().rev().any(|version| deleted != Deleted::Hidden || !version.is_deleted) {
             true => Ok(all),
-            false => Err(Refusal::no_subject(subject)),
+            false => Err(RegistryRefusal::no_subject(subject)),
         }
     }
 }

@@ -8,14 +8,14 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::content::{Content, Described, Document, Guid, Stored};
+use super::content::{Content, Described, Document, Guid, StoredSchema};
 use super::settings::{Config, Mode};
 use super::subject;
 use crate::terms::Format;
 
 /// A record to append. One without a value is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct RecordToAppend {
     pub key: Vec<u8>,
     pub value: Option<Vec<u8>>,
 }
@@ -35,7 +35,7 @@ impl fmt::Display for Skipped {
 
 /// What a record is about. The subject of global settings is empty.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Key {
+pub(super) enum RecordKey {
     Schema(String, i32),
     Config(String),
     Mode(String),
@@ -77,9 +77,9 @@ pub(super) enum Payload {
 }
 
 /// A record that was read.
-pub(super) struct Entry {
+pub(super) struct LogRecord {
     pub offset: i64,
-    pub key: Key,
+    pub key: RecordKey,
     /// The bytes of the key, if they aren't those that this registry writes.
     pub spelling: Option<Vec<u8>>,
     pub payload: Payload,
@@ -104,63 +104,73 @@ struct KeyFields {
 
 const FLOOR_NAME: &str = "ids";
 
-impl Key {
+impl RecordKey {
     /// Compaction compares these bytes, so they must never change.
     pub fn bytes(&self) -> Vec<u8> {
         let (keytype, subject, version) = match self {
-            Key::Schema(subject, version) => ("SCHEMA", subject.as_str(), Some(*version)),
-            Key::Config(subject) => ("CONFIG", subject.as_str(), None),
-            Key::Mode(subject) => ("MODE", subject.as_str(), None),
-            Key::DeleteSubject(subject) => ("DELETE_SUBJECT", subject.as_str(), None),
-            Key::ClearSubject(subject) => ("CLEAR_SUBJECT", subject.as_str(), None),
-            Key::Association(bytes) => return bytes.clone(),
-            Key::Floor | Key::Other => ("NOOP", "", None),
+            RecordKey::Schema(subject, version) => ("SCHEMA", subject.as_str(), Some(*version)),
+            RecordKey::Config(subject) => ("CONFIG", subject.as_str(), None),
+            RecordKey::Mode(subject) => ("MODE", subject.as_str(), None),
+            RecordKey::DeleteSubject(subject) => ("DELETE_SUBJECT", subject.as_str(), None),
+            RecordKey::ClearSubject(subject) => ("CLEAR_SUBJECT", subject.as_str(), None),
+            RecordKey::Association(bytes) => return bytes.clone(),
+            RecordKey::Floor | RecordKey::Other => ("NOOP", "", None),
         };
         to_json(&KeyFields {
             keytype: keytype.into(),
             subject: (!subject.is_empty()).then(|| subject.into()),
             version,
             magic: version.is_some().into(),
-            hutong: (*self == Key::Floor).then(|| FLOOR_NAME.into()),
+            hutong: (*self == RecordKey::Floor).then(|| FLOOR_NAME.into()),
             seq: None,
         })
     }
 
-    fn with(&self, value: &impl Serialize) -> Record {
-        Record { key: self.bytes(), value: Some(to_json(value)) }
+    fn with(&self, value: &impl Serialize) -> RecordToAppend {
+        RecordToAppend { key: self.bytes(), value: Some(to_json(value)) }
     }
 }
 
-impl Record {
-    pub(super) fn schema(subject: &str, version: i32, stored: &Stored, is_deleted: bool) -> Record {
+impl RecordToAppend {
+    pub(super) fn schema(
+        subject: &str,
+        version: i32,
+        stored: &StoredSchema,
+        is_deleted: bool,
+    ) -> RecordToAppend {
         let is_usual = stored.guid == stored.content.guid();
         let mut value: Described<'_> = stored.described();
         (value.subject, value.version) = (Some(subject), Some(version));
         (value.guid, value.md5) = (None, (!is_usual).then(|| STANDARD.encode(stored.guid)));
         value.schema_type.take_if(|_| stored.content.format == Ok(Format::Avro));
         value.deleted = Some(is_deleted);
-        Key::Schema(subject.into(), version).with(&value)
+        RecordKey::Schema(subject.into(), version).with(&value)
     }
 
-    pub(super) fn config(subject: &str, config: &Config) -> Record {
-        Key::Config(subject.into()).with(&with_subject(subject, json!(config)))
+    pub(super) fn config(subject: &str, config: &Config) -> RecordToAppend {
+        RecordKey::Config(subject.into()).with(&with_subject(subject, json!(config)))
     }
 
-    pub(super) fn mode(subject: &str, mode: Mode) -> Record {
-        Key::Mode(subject.into()).with(&with_subject(subject, json!({ "mode": mode })))
+    pub(super) fn mode(subject: &str, mode: Mode) -> RecordToAppend {
+        RecordKey::Mode(subject.into()).with(&with_subject(subject, json!({ "mode": mode })))
     }
 
-    pub(super) fn delete_subject(subject: &str, up_to: i32) -> Record {
-        Key::DeleteSubject(subject.into()).with(&json!({ "subject": subject, "version": up_to }))
+    pub(super) fn delete_subject(subject: &str, up_to: i32) -> RecordToAppend {
+        RecordKey::DeleteSubject(subject.into())
+            .with(&json!({ "subject": subject, "version": up_to }))
     }
 
-    pub(super) fn floor(floor: &Floor) -> Record {
-        Key::Floor.with(floor)
+    pub(super) fn floor(floor: &Floor) -> RecordToAppend {
+        RecordKey::Floor.with(floor)
     }
 }
 
 /// Reads a record.
-pub(super) fn decode(offset: i64, bytes: &[u8], value: Option<&[u8]>) -> Result<Entry, Skipped> {
+pub(super) fn decode(
+    offset: i64,
+    bytes: &[u8],
+    value: Option<&[u8]>,
+) -> Result<LogRecord, Skipped> {
     let unread = |part: &str, why: String| Skipped {
         offset,
         why: format!("is skipped, since its {part} can't be read: {why:.200}"),
@@ -172,37 +182,37 @@ pub(super) fn decode(offset: i64, bytes: &[u8], value: Option<&[u8]>) -> Result<
     let is_redpandas = fields.seq.is_some();
     // Redpanda's writers race for an offset. A tombstone repeats the key of an earlier record.
     let has_lost = value.is_some() && fields.seq.is_some_and(|expected| expected != offset);
-    let key = if has_lost { Ok(Key::Other) } else { key_of(fields, bytes) };
+    let key = if has_lost { Ok(RecordKey::Other) } else { key_of(fields, bytes) };
     let key = key.map_err(|why| unread("key", why))?;
     let payload = value.map_or(Ok(Payload::Tombstone), |value| payload_of(&key, value));
     let payload = match payload.map_err(|why| unread("value", why))? {
         Payload::DeleteUpTo(_) if is_redpandas => Payload::DeleteUpTo(i32::MAX),
         payload => payload,
     };
-    let spelling = (key != Key::Other && key.bytes() != bytes).then(|| bytes.to_vec());
-    Ok(Entry { offset, key, spelling, payload })
+    let spelling = (key != RecordKey::Other && key.bytes() != bytes).then(|| bytes.to_vec());
+    Ok(LogRecord { offset, key, spelling, payload })
 }
 
-fn key_of(fields: KeyFields, bytes: &[u8]) -> Result<Key, String> {
+fn key_of(fields: KeyFields, bytes: &[u8]) -> Result<RecordKey, String> {
     let subject = fields.subject.unwrap_or_default();
     let subject = subject::resolve(subject::DEFAULT_CONTEXT, &subject).into_owned();
     Ok(match fields.keytype.as_str() {
-        "SCHEMA" => Key::Schema(subject, fields.version.ok_or("it has no version")?),
-        "CONFIG" => Key::Config(subject),
-        "MODE" => Key::Mode(subject),
-        "DELETE_SUBJECT" => Key::DeleteSubject(subject),
-        "CLEAR_SUBJECT" => Key::ClearSubject(subject),
-        "ASSOC" => Key::Association(bytes.to_vec()),
-        "NOOP" if fields.hutong.as_deref() == Some(FLOOR_NAME) => Key::Floor,
+        "SCHEMA" => RecordKey::Schema(subject, fields.version.ok_or("it has no version")?),
+        "CONFIG" => RecordKey::Config(subject),
+        "MODE" => RecordKey::Mode(subject),
+        "DELETE_SUBJECT" => RecordKey::DeleteSubject(subject),
+        "CLEAR_SUBJECT" => RecordKey::ClearSubject(subject),
+        "ASSOC" => RecordKey::Association(bytes.to_vec()),
+        "NOOP" if fields.hutong.as_deref() == Some(FLOOR_NAME) => RecordKey::Floor,
         // A context exists here as long as it has subjects.
-        "NOOP" | "CONTEXT" => Key::Other,
+        "NOOP" | "CONTEXT" => RecordKey::Other,
         other => return Err(format!("{other:?} is no known keytype")),
     })
 }
 
-fn payload_of(key: &Key, value: &[u8]) -> Result<Payload, String> {
+fn payload_of(key: &RecordKey, value: &[u8]) -> Result<Payload, String> {
     Ok(match key {
-        Key::Schema(..) => {
+        RecordKey::Schema(..) => {
             let document: Document = from_json(value)?;
             let id = document.id.and_then(|id| u32::try_from(id).ok()).ok_or("it has no id")?;
             let given = document.md5.as_ref().and_then(|md5| STANDARD.decode(md5).ok());
@@ -212,23 +222,23 @@ fn payload_of(key: &Key, value: &[u8]) -> Result<Payload, String> {
             let guid = given.unwrap_or_else(|| content.guid());
             Payload::Schema { id, guid, content, is_deleted }
         }
-        Key::Config(_) => {
+        RecordKey::Config(_) => {
             let mut config: Config = from_json(value)?;
             let is_about_record = |name: &str| ["subject", "offset", "ts"].contains(&name);
             config.others.retain(|name, value| !value.is_null() && !is_about_record(name));
             Payload::Config(config)
         }
-        Key::Mode(_) => {
+        RecordKey::Mode(_) => {
             let mode = Mode::parse(&from_json::<Value>(value)?["mode"]);
             Payload::Mode(mode.map_err(|_| "its mode is unknown")?)
         }
-        Key::DeleteSubject(_) => {
+        RecordKey::DeleteSubject(_) => {
             let up_to = from_json::<Value>(value)?["version"].as_i64();
             Payload::DeleteUpTo(up_to.and_then(|last| last.try_into().ok()).unwrap_or(i32::MAX))
         }
-        Key::Association(_) => Payload::Association(from_json(value)?),
-        Key::Floor => Payload::Floor(from_json(value)?),
-        Key::ClearSubject(_) | Key::Other => Payload::Empty,
+        RecordKey::Association(_) => Payload::Association(from_json(value)?),
+        RecordKey::Floor => Payload::Floor(from_json(value)?),
+        RecordKey::ClearSubject(_) | RecordKey::Other => Payload::Empty,
     })
 }
 

@@ -31,25 +31,25 @@ pub enum Code {
 /// A refusal, with its cause and its cure. Some clients match the first words of a message, so
 /// those are the same as in other registries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct RegistryRefusal {
     pub code: Code,
     pub why: String,
 }
 
 impl Code {
     /// A refusal of this kind.
-    pub fn because(self, why: impl Into<String>) -> Refusal {
-        Refusal { code: self, why: why.into() }
+    pub fn because(self, why: impl Into<String>) -> RegistryRefusal {
+        RegistryRefusal { code: self, why: why.into() }
     }
 }
 
-impl Refusal {
+impl RegistryRefusal {
     /// The refusal for a subject without versions.
-    pub fn no_subject(subject: &str) -> Refusal {
+    pub fn no_subject(subject: &str) -> RegistryRefusal {
         Code::NoSubject.because(format!("Subject '{subject}' not found."))
     }
 
-    pub(super) fn invalid_schema(why: impl std::fmt::Display) -> Refusal {
+    pub(super) fn invalid_schema(why: impl std::fmt::Display) -> RegistryRefusal {
         Code::InvalidSchema.because(format!("Invalid schema: {why}"))
     }
 }

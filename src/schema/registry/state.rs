@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::content::{Content, Described, Guid, Stored};
-use super::records::{Entry, Floor, Key, Payload, Record, Skipped};
+use super::content::{Content, Described, Guid, StoredSchema};
+use super::records::{Floor, LogRecord, Payload, RecordKey, RecordToAppend, Skipped};
 use super::settings::{Config, Mode};
 use super::subject;
 
@@ -18,7 +18,7 @@ use super::subject;
 pub struct Version {
     pub subject: Arc<str>,
     pub number: i32,
-    pub stored: Arc<Stored>,
+    pub stored: Arc<StoredSchema>,
     /// A deleted version is hidden, but its id still resolves.
     pub is_deleted: bool,
 }
@@ -32,12 +32,12 @@ impl Version {
         described
     }
 
-    fn place(&self) -> Place {
+    fn place(&self) -> SubjectVersion {
         (self.subject.clone(), self.number)
     }
 
     /// The versions that this one refers to.
-    fn referred(&self) -> impl Iterator<Item = Place> {
+    fn referred(&self) -> impl Iterator<Item = SubjectVersion> {
         let (context, _) = subject::split(&self.subject);
         let references = self.stored.content.references.iter();
         references.map(move |to| (subject::resolve(context, &to.subject).into(), to.version))
@@ -45,47 +45,47 @@ impl Version {
 }
 
 /// A subject and the number of a version.
-pub(super) type Place = (Arc<str>, i32);
+pub(super) type SubjectVersion = (Arc<str>, i32);
 
 /// The ids of one context.
 #[derive(Default)]
-pub(super) struct Context {
-    pub schemas: HashMap<u32, Arc<Stored>>,
+pub(super) struct ContextIds {
+    pub schemas: HashMap<u32, Arc<StoredSchema>>,
     /// The versions of each id.
-    pub uses: BTreeSet<(u32, Place)>,
+    pub uses: BTreeSet<(u32, SubjectVersion)>,
     /// The highest id that was read, also if it was deleted later.
     pub highest_id: u32,
 }
 
 /// The subjects, schemas and settings.
 #[derive(Default)]
-pub struct State {
+pub struct RegistryState {
     /// The offset up to which the topic has been read.
     pub(super) end: i64,
     /// The versions of each subject, in order. No list is empty.
     pub(super) subjects: BTreeMap<Arc<str>, Vec<Version>>,
-    pub(super) contexts: BTreeMap<Arc<str>, Context>,
+    pub(super) contexts: BTreeMap<Arc<str>, ContextIds>,
     /// The context and the schema for each serial number.
-    pub(super) by_serial: BTreeMap<u64, (Arc<str>, Arc<Stored>)>,
+    pub(super) by_serial: BTreeMap<u64, (Arc<str>, Arc<StoredSchema>)>,
     /// The serial numbers for each GUID.
     pub(super) guids: BTreeSet<(Guid, u64)>,
     /// Each version that is referred to, with a version that does so.
-    pub(super) referrers: BTreeSet<(Place, Place)>,
+    pub(super) referrers: BTreeSet<(SubjectVersion, SubjectVersion)>,
     pub(super) configs: BTreeMap<String, Config>,
     pub(super) modes: BTreeMap<String, Mode>,
     pub(super) associations: BTreeMap<Vec<u8>, Value>,
     pub(super) floor: Floor,
     /// The keys that other registries have written with other bytes. Compaction goes by the bytes,
     /// so each spelling needs a tombstone of its own.
-    spellings: BTreeSet<(Key, Vec<u8>)>,
+    spellings: BTreeSet<(RecordKey, Vec<u8>)>,
     /// The bytes and the number of versions, as they count against the limits.
     pub(super) bytes: usize,
     pub(super) versions: usize,
 }
 
-impl State {
-    pub(super) fn apply(&mut self, entry: Entry) -> Result<(), Skipped> {
-        let Entry { offset, key, spelling, payload } = entry;
+impl RegistryState {
+    pub(super) fn apply(&mut self, entry: LogRecord) -> Result<(), Skipped> {
+        let LogRecord { offset, key, spelling, payload } = entry;
         if let Some(spelling) = spelling {
             match payload {
                 Payload::Tombstone => self.spellings.remove(&(key.clone(), spelling)),
@@ -93,7 +93,10 @@ impl State {
             };
         }
         match (key, payload) {
-            (Key::Schema(subject, number), Payload::Schema { id, guid, content, is_deleted }) => {
+            (
+                RecordKey::Schema(subject, number),
+                Payload::Schema { id, guid, content, is_deleted },
+            ) => {
                 self.remove(&subject, number);
                 let (stored, is_as_written) = self.store(&subject, id, guid, content);
                 self.insert(Version { subject: subject.into(), number, stored, is_deleted });
@@ -102,34 +105,34 @@ impl State {
                     return Err(Skipped { offset, why });
                 }
             }
-            (Key::Schema(subject, number), _) => self.remove(&subject, number),
-            (Key::Config(subject), Payload::Config(config)) => {
+            (RecordKey::Schema(subject, number), _) => self.remove(&subject, number),
+            (RecordKey::Config(subject), Payload::Config(config)) => {
                 self.configs.insert(subject, config);
             }
-            (Key::Config(subject), _) => drop(self.configs.remove(&subject)),
-            (Key::Mode(subject), Payload::Mode(mode)) => _ = self.modes.insert(subject, mode),
-            (Key::Mode(subject), _) => _ = self.modes.remove(&subject),
-            (Key::DeleteSubject(subject), Payload::DeleteUpTo(last)) => {
+            (RecordKey::Config(subject), _) => drop(self.configs.remove(&subject)),
+            (RecordKey::Mode(subject), Payload::Mode(mode)) => _ = self.modes.insert(subject, mode),
+            (RecordKey::Mode(subject), _) => _ = self.modes.remove(&subject),
+            (RecordKey::DeleteSubject(subject), Payload::DeleteUpTo(last)) => {
                 for version in self.subjects.get_mut(subject.as_str()).into_iter().flatten() {
                     version.is_deleted |= version.number <= last;
                 }
             }
-            (Key::ClearSubject(scope), Payload::Empty) => self.clear_deleted(&scope),
-            (Key::Association(key), Payload::Association(value)) => {
+            (RecordKey::ClearSubject(scope), Payload::Empty) => self.clear_deleted(&scope),
+            (RecordKey::Association(key), Payload::Association(value)) => {
                 self.associations.insert(key, value);
             }
-            (Key::Association(key), _) => drop(self.associations.remove(&key)),
-            (Key::Floor, Payload::Floor(floor)) => self.floor = floor,
+            (RecordKey::Association(key), _) => drop(self.associations.remove(&key)),
+            (RecordKey::Floor, Payload::Floor(floor)) => self.floor = floor,
             _ => {}
         }
         Ok(())
     }
 
     /// The records that delete a key in all its spellings.
-    pub(super) fn tombstones(&self, key: Key) -> Vec<Record> {
+    pub(super) fn tombstones(&self, key: RecordKey) -> Vec<RecordToAppend> {
         let others = self.spellings.range((key.clone(), Vec::new())..);
         let others = others.take_while(|(of, _)| *of == key).map(|(_, bytes)| bytes.clone());
-        others.chain([key.bytes()]).map(|key| Record { key, value: None }).collect()
+        others.chain([key.bytes()]).map(|key| RecordToAppend { key, value: None }).collect()
     }
 
     /// The schema with this id, which is new unless the id has one. Also returns whether it has the
@@ -140,7 +143,7 @@ impl State {
         id: u32,
         guid: Guid,
         content: Content,
-    ) -> (Arc<Stored>, bool) {
+    ) -> (Arc<StoredSchema>, bool) {
         let (name, _) = subject::split(subject);
         let name =
             self.contexts.get_key_value(name).map_or_else(|| name.into(), |(name, _)| name.clone());
@@ -148,7 +151,7 @@ impl State {
         if let Some(known) = context.schemas.get(&id) {
             return (known.clone(), known.content.text == content.text);
         }
-        let stored = Arc::new(Stored::new(id, guid, content));
+        let stored = Arc::new(StoredSchema::new(id, guid, content));
         context.highest_id = context.highest_id.max(id);
         context.schemas.insert(id, stored.clone());
         self.by_serial.insert(stored.serial, (name, stored.clone()));
@@ -223,9 +226,9 @@ impl State {
     }
 }
 
-impl Context {
+impl ContextIds {
     /// The versions with this id.
-    pub fn places(&self, id: u32) -> impl Iterator<Item = &Place> {
+    pub fn places(&self, id: u32) -> impl Iterator<Item = &SubjectVersion> {
         let later = self.uses.range((id, (Arc::default(), i32::MIN))..);
         later.take_while(move |(of, _)| *of == id).map(|(_, place)| place)
     }

@@ -11,13 +11,13 @@ use super::*;
 /// A topic, and a registry that has read all of it.
 #[derive(Default)]
 struct Log {
-    records: Vec<(i64, Record)>,
+    records: Vec<(i64, RecordToAppend)>,
     registry: Registry,
     lineage: Lineage,
 }
 
 impl Log {
-    fn append(&mut self, records: Vec<Record>) -> Vec<Skipped> {
+    fn append(&mut self, records: Vec<RecordToAppend>) -> Vec<Skipped> {
         let numbered = Vec::from_iter((self.registry.end()..).zip(records));
         let end = self.registry.end() + numbered.len() as i64;
         let skipped = read(&self.registry, &numbered, end);
@@ -28,7 +28,7 @@ impl Log {
     /// Appends a record of another registry. Null is a tombstone.
     fn put(&mut self, key: &str, value: Value) -> Vec<Skipped> {
         let value = Some(value).filter(|value| !value.is_null());
-        self.append(vec![Record {
+        self.append(vec![RecordToAppend {
             key: key.into(),
             value: value.map(|json| json.to_string().into()),
         }])
@@ -53,15 +53,15 @@ impl Log {
 
     fn commit<T>(
         &mut self,
-        decide: impl FnOnce(&Registry, &Lineage) -> Result<Change<T>, Refusal>,
-    ) -> Result<T, Refusal> {
+        decide: impl FnOnce(&Registry, &Lineage) -> Result<RegistryChange<T>, RegistryRefusal>,
+    ) -> Result<T, RegistryRefusal> {
         let change = decide(&self.registry, &self.lineage)?;
         assert_eq!(change.end, self.registry.end());
         assert_eq!(self.append(change.records), []);
         Ok(change.outcome)
     }
 
-    fn try_register(&mut self, subject: &str, body: Value) -> Result<(u32, i32), Refusal> {
+    fn try_register(&mut self, subject: &str, body: Value) -> Result<(u32, i32), RegistryRefusal> {
         let mut proposal = proposal(subject, body)?;
         let version = self.commit(|registry, lineage| registry.register(&mut proposal, lineage))?;
         Ok((version.stored.id, version.number))
@@ -74,7 +74,7 @@ impl Log {
     }
 
     #[track_caller]
-    fn refusal(&mut self, subject: &str, body: Value) -> Refusal {
+    fn refusal(&mut self, subject: &str, body: Value) -> RegistryRefusal {
         self.try_register(subject, body).unwrap_err()
     }
 
@@ -129,12 +129,12 @@ impl Log {
     }
 }
 
-fn read(registry: &Registry, records: &[(i64, Record)], end: i64) -> Vec<Skipped> {
+fn read(registry: &Registry, records: &[(i64, RecordToAppend)], end: i64) -> Vec<Skipped> {
     let parts = records.iter().map(|(at, record)| (*at, &record.key[..], record.value.as_deref()));
     registry.apply_batch(parts, end)
 }
 
-fn proposal(subject: &str, body: Value) -> Result<Proposal, Refusal> {
+fn proposal(subject: &str, body: Value) -> Result<Proposal, RegistryRefusal> {
     Proposal::new(subject, serde_json::from_value(body).unwrap(), false)
 }
 
@@ -163,7 +163,7 @@ fn records_are_written_as_confluent_writes_them() {
     log.set_mode("s", Mode::ReadWrite, false).unwrap();
     log.purge("s");
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-    let line = |(_, record): &(i64, Record)| {
+    let line = |(_, record): &(i64, RecordToAppend)| {
         format!("{} {}", text(&record.key), text(record.value.as_deref().unwrap_or(b"null")))
     };
     let written = Vec::from_iter(log.records.iter().map(line)).join("\n").replace('"', "'");
@@ -296,7 +296,8 @@ fn a_deletion_takes_two_steps_and_frees_no_id() {
     assert_eq!(log.delete("s", Some(2), Deletion::Soft), Err(Code::VersionIsDeleted));
     assert_eq!(log.delete("s", None, Deletion::Permanent), Err(Code::SubjectIsLive));
     assert_eq!(log.text(2), Some(record("x y?")));
-    let live = |log: &Log, subject, id| log.registry.live_version(subject, Name::Id(id)).err();
+    let live =
+        |log: &Log, subject, id| log.registry.live_version(subject, SchemaName::Id(id)).err();
     assert_eq!([live(&log, "s", 1), live(&log, "s", 2)], [None, Some(Absence::Deleted)]);
     assert_eq!(live(&log, "t", 1), Some(Absence::OtherSubject));
     assert_eq!(log.register("s", &record("x y?")), (2, 3));
@@ -567,7 +568,7 @@ fn the_empty_tombstones_of_karapace_count() {
     log.put_schema("s", 1, 1, json!({ "schema": "\"int\"" }));
     let key = r#"{"keytype":"CONFIG","subject":"s","magic":0}"#;
     log.put(key, json!({ "compatibilityLevel": "NONE" }));
-    assert_eq!(log.append(vec![Record { key: key.into(), value: Some(Vec::new()) }]), []);
+    assert_eq!(log.append(vec![RecordToAppend { key: key.into(), value: Some(Vec::new()) }]), []);
     assert_eq!(log.refusal("s", json!({ "schema": "\"string\"" })).code, Code::Incompatible);
 }
 

@@ -42,7 +42,7 @@ fn data_right_behind_the_handshake_is_read_first() {
     for bytes in [1, 20_000, 200_000] {
         let (mut session, mut other) = configs.connect(true, usize::MAX, &pattern(bytes));
         let expected = [pattern(bytes), b"later".to_vec()].concat();
-        assert!(receive(&mut session, &other.send(b"later")) == (expected, End::Waits));
+        assert!(receive(&mut session, &other.send(b"later")) == (expected, ReadEnd::Waits));
     }
 }
 
@@ -58,7 +58,10 @@ fn messages_and_tickets_may_come_in_tiny_records_and_byte_by_byte() {
             let (mut session, mut other) = configs.connect(is_server, 1, &[]);
             assert_eq!(session.is_resumed(), resumes, "{suite:?}");
             assert_eq!(other.receive(&send(&mut session, b"ping")).unwrap(), b"ping");
-            assert_eq!(receive(&mut session, &other.send(b"pong")), (b"pong".into(), End::Waits));
+            assert_eq!(
+                receive(&mut session, &other.send(b"pong")),
+                (b"pong".into(), ReadEnd::Waits)
+            );
         }
     }
 }

@@ -155,7 +155,7 @@ fn send(session: &mut Session, mut plain: &[u8]) -> Vec<u8> {
 
 /// How the reading of some bytes has ended.
 #[derive(Debug, PartialEq)]
-enum End {
+enum ReadEnd {
     Waits,
     Closed,
     Mistake(String),
@@ -167,7 +167,7 @@ fn receive_in(
     mut wire: &[u8],
     piece_bytes: usize,
     room_bytes: usize,
-) -> (Vec<u8>, End) {
+) -> (Vec<u8>, ReadEnd) {
     let (mut plain, mut into) = (Vec::new(), vec![0; room_bytes]);
     let mut socket = |room: &mut [u8]| match wire.is_empty() {
         true => Err(io::Error::from(ErrorKind::WouldBlock)),
@@ -175,18 +175,18 @@ fn receive_in(
     };
     loop {
         match session.read(&mut into, &mut socket) {
-            Ok(0) => return (plain, End::Closed),
+            Ok(0) => return (plain, ReadEnd::Closed),
             Ok(read) => plain.extend_from_slice(&into[..read]),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return (plain, End::Waits),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return (plain, ReadEnd::Waits),
             Err(error) => {
                 assert_eq!(error.kind(), ErrorKind::InvalidData);
-                return (plain, End::Mistake(error.to_string()));
+                return (plain, ReadEnd::Mistake(error.to_string()));
             }
         }
     }
 }
 
-fn receive(session: &mut Session, wire: &[u8]) -> (Vec<u8>, End) {
+fn receive(session: &mut Session, wire: &[u8]) -> (Vec<u8>, ReadEnd) {
     receive_in(session, wire, 1 << 20, 64 << 10)
 }
 

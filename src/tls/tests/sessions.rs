@@ -11,7 +11,7 @@ use rustls::{
 
 use super::super::records::{RECORD_BYTES_MAX, whole_record};
 use super::{
-    Configs, End, ErrorKind, IoSlice, Read, SupportedCipherSuite, Write, both_versions, io,
+    Configs, ErrorKind, IoSlice, Read, ReadEnd, SupportedCipherSuite, Write, both_versions, io,
     pattern, receive, receive_in, send, suites,
 };
 use hutong_protocol::limits::{
@@ -34,7 +34,8 @@ fn data_passes_with_each_suite_however_it_is_cut() {
                 let sizes = &sizes[..if piece < 10 { 2 } else { sizes.len() }];
                 let wire: Vec<u8> =
                     sizes.iter().flat_map(|size| other.send(&pattern(*size))).collect();
-                let expected = (sizes.iter().flat_map(|size| pattern(*size)).collect(), End::Waits);
+                let expected =
+                    (sizes.iter().flat_map(|size| pattern(*size)).collect(), ReadEnd::Waits);
                 let read = receive_in(&mut session, &wire, piece, room);
                 assert!(read == expected, "{suite:?}, {piece} bytes at a time into {room}");
             }
@@ -90,7 +91,10 @@ fn the_other_side_may_change_its_key_and_ask_for_a_new_one() {
         let (mut session, mut other) = Configs::of(both_versions()[0]).connect(is_server, 99, &[]);
         for _ in 0..2 * TLS_KEY_UPDATES_IN_A_READ_MAX {
             other.0.refresh_traffic_keys().unwrap();
-            assert_eq!(receive(&mut session, &other.send(b"ping")), (b"ping".into(), End::Waits));
+            assert_eq!(
+                receive(&mut session, &other.send(b"ping")),
+                (b"ping".into(), ReadEnd::Waits)
+            );
             for expected in [2, 1] {
                 let wire = send(&mut session, b"pong");
                 assert_eq!(records(&wire).len(), expected);
@@ -105,7 +109,7 @@ fn a_side_that_asks_for_keys_and_never_reads_is_owed_one_answer() {
     let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
     for _ in 0..1000 {
         other.0.refresh_traffic_keys().unwrap();
-        assert_eq!(receive(&mut session, &other.send(b"ping")), (b"ping".into(), End::Waits));
+        assert_eq!(receive(&mut session, &other.send(b"ping")), (b"ping".into(), ReadEnd::Waits));
     }
     assert_eq!(records(&send(&mut session, b"pong")).len(), 2);
 }
@@ -123,7 +127,7 @@ fn both_sides_change_their_keys_long_before_java_would_ask() {
         let expected: &[i32] = if suite.tls13().is_some() { &[10, 21, 32] } else { &[] };
         assert_eq!(updates.map(|(at, _)| at).collect::<Vec<_>>(), expected, "{suite:?}");
         assert_eq!(other.receive(&wire).unwrap(), [7; 3500]);
-        assert_eq!(receive(&mut session, &other.send(b"pong")), (b"pong".into(), End::Waits));
+        assert_eq!(receive(&mut session, &other.send(b"pong")), (b"pong".into(), ReadEnd::Waits));
     }
 }
 
@@ -138,7 +142,7 @@ fn one_read_brings_few_new_keys_unless_they_are_used() {
         };
         let wire: Vec<u8> = (0..keys).flat_map(with_new_key).collect();
         match receive_in(&mut session, &wire, 1 << 20, 1 << 20) {
-            (plain, End::Waits) => assert!(is_taken && plain.len() == keys * bytes),
+            (plain, ReadEnd::Waits) => assert!(is_taken && plain.len() == keys * bytes),
             (_, end) => assert!(!is_taken && format!("{end:?}").contains("every few bytes")),
         }
     }
@@ -183,7 +187,7 @@ fn nothing_counts_behind_a_goodbye() {
         let last = other.send(b"last");
         other.0.send_close_notify();
         let wire = [last, other.send(&[]), vec![0xff; 100]].concat();
-        assert_eq!(receive(&mut session, &wire), (b"last".into(), End::Closed));
+        assert_eq!(receive(&mut session, &wire), (b"last".into(), ReadEnd::Closed));
         assert_eq!(other.receive(&send(&mut session, b"answer")).unwrap(), b"answer");
         (0..2).for_each(|_| session.close());
         assert_eq!(session.write(&[IoSlice::new(b"x")]).unwrap_err().kind(), ErrorKind::BrokenPipe);
@@ -202,7 +206,7 @@ fn no_changed_record_is_read_and_none_behind_it() {
             let mut wire = [other.send(&[1; 19]), other.send(&[2; 1000])].concat();
             wire[at] ^= 1;
             let (plain, end) = receive(&mut session, &wire);
-            assert!(plain.is_empty() && matches!(end, End::Mistake(_)), "byte {at}: {end:?}");
+            assert!(plain.is_empty() && matches!(end, ReadEnd::Mistake(_)), "byte {at}: {end:?}");
             assert_eq!(receive(&mut session, &other.send(b"more")), (Vec::new(), end));
             // rustls never sees a record of another type or version, so that gets no alert.
             let told = other.receive(&send(&mut session, &[]));
@@ -212,7 +216,7 @@ fn no_changed_record_is_read_and_none_behind_it() {
             let (mut session, mut other) = configs.connect(true, 1000, &[]);
             let sealed = [other.send(b"first"), other.send(b"second")];
             let wire: Vec<u8> = order.iter().flat_map(|at| sealed[*at].clone()).collect();
-            assert!(matches!(receive(&mut session, &wire).1, End::Mistake(_)), "{order:?}");
+            assert!(matches!(receive(&mut session, &wire).1, ReadEnd::Mistake(_)), "{order:?}");
             let alert = Error::AlertReceived(AlertDescription::BadRecordMac);
             assert_eq!(other.receive(&send(&mut session, &[])), Err(alert));
         }
@@ -225,7 +229,7 @@ fn the_records_before_a_wrong_one_are_read_however_they_arrive() {
         let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
         let good = other.send(b"good");
         let (plain, end) = receive_in(&mut session, &good.repeat(2), piece, 64 << 10);
-        assert!(plain == b"good" && matches!(end, End::Mistake(_)), "{plain:?} {end:?}");
+        assert!(plain == b"good" && matches!(end, ReadEnd::Mistake(_)), "{plain:?} {end:?}");
     }
 }
 
@@ -236,17 +240,20 @@ fn a_record_too_short_for_its_nonce_and_tag_is_refused() {
         for bytes in [0, 7, 8, 15, 16, 17, 23, 24] {
             let wire = [vec![23, 3, 3, 0, bytes], vec![0; bytes.into()]].concat();
             let (_, end) = receive(&mut configs.connect(true, 1000, &[]).0, &wire);
-            assert!(matches!(&end, End::Mistake(why) if why.contains("was changed")), "{end:?}");
+            assert!(
+                matches!(&end, ReadEnd::Mistake(why) if why.contains("was changed")),
+                "{end:?}"
+            );
         }
     }
 }
 
 /// The type and the plain text.
-type Record<'a> = (ContentType, &'a [u8]);
+type TlsRecord<'a> = (ContentType, &'a [u8]);
 
 /// Sends a server these records of TLS 1.3, and then data. Returns its error, or the data and how
 /// it ended.
-fn outcome(records: &[Record<'_>]) -> String {
+fn outcome(records: &[TlsRecord<'_>]) -> String {
     let suite = rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
     let (mut session, other) = Configs::of(suite).connect(true, 1000, &[]);
     let (first, ConnectionTrafficSecrets::Aes128Gcm { key, iv }) =
@@ -261,7 +268,7 @@ fn outcome(records: &[Record<'_>]) -> String {
         sealer.encrypt(OutboundPlainMessage { typ, version, payload }, number).unwrap().encode()
     });
     match receive(&mut session, &sealed.collect::<Vec<u8>>()) {
-        (_, End::Mistake(why)) => why,
+        (_, ReadEnd::Mistake(why)) => why,
         (plain, end) => format!("{} {end:?}", String::from_utf8_lossy(&plain)),
     }
 }
@@ -269,7 +276,7 @@ fn outcome(records: &[Record<'_>]) -> String {
 #[test]
 fn records_that_break_the_rules_end_the_connection() {
     let empty = [(ApplicationData, &[][..]); TLS_KEY_UPDATES_IN_A_READ_MAX + 1];
-    let cases: &[(&[Record<'_>], &str)] = &[
+    let cases: &[(&[TlsRecord<'_>], &str)] = &[
         (&empty[1..], "data Waits"),
         (&empty, "TooManyEmptyFragments"),
         // Neither kind is too many for rustls.

@@ -6,7 +6,7 @@ use kafka_protocol::messages::*;
 
 use crate::access::code::*;
 use crate::access::transactions::begin;
-use hutong_protocol::kafka::client_fields::{Client, ClientPage, TopicUse, WantedClients};
+use hutong_protocol::kafka::client_fields::{ClientPage, DescribedClient, TopicUse, WantedClients};
 use hutong_protocol::kafka::trash_fields::Deletion;
 use hutong_protocol::limits::{CLIENT_ID_BYTES_MAX, CLIENTS_PAGE_ITEMS, DEPARTED_CLIENTS_MAX};
 use hutong_protocol::model::ids::ConnectionId;
@@ -30,7 +30,7 @@ fn page(node: &mut Node, user: &str, wanted: &WantedClients) -> ClientPage {
 }
 
 /// The wanted clients that have used a topic, as `user` is told them.
-fn listed_for(node: &mut Node, user: &str, mut wanted: WantedClients) -> Vec<Client> {
+fn listed_for(node: &mut Node, user: &str, mut wanted: WantedClients) -> Vec<DescribedClient> {
     let mut all = Vec::new();
     loop {
         let ClientPage { clients, next, .. } = page(node, user, &wanted);
@@ -42,7 +42,7 @@ fn listed_for(node: &mut Node, user: &str, mut wanted: WantedClients) -> Vec<Cli
     }
 }
 
-fn listed(node: &mut Node) -> Vec<Client> {
+fn listed(node: &mut Node) -> Vec<DescribedClient> {
     listed_for(node, "root", WantedClients::default())
 }
 

@@ -5,10 +5,10 @@ use hutong_core::shard::boundary::access::TlsPeer;
 use hutong_core::shard::peers::handshake::own_hello;
 use hutong_core::shard::peers::hello::{Hello, hello_answer};
 use hutong_core::shard::peers::wire::Request;
-use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, Change};
+use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, LayoutChange};
 use hutong_core::shard::peers::wire::repair::{JournalPlace, JournalQuestion};
 use hutong_core::shard::{NodeAddress, ShardConfig};
-use hutong_protocol::duplex::{self, Kind, Serial};
+use hutong_protocol::duplex::{self, FrameKind, Serial};
 use hutong_protocol::model::ids::{ConnectionId, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
@@ -25,7 +25,7 @@ const PLACE: JournalPlace = JournalPlace { group: GROUP, at: Position(4096), pre
 fn peer_frame(serial: u32, request: &Request) -> Vec<u8> {
     let (mut payload, mut frame) = (Vec::new(), Vec::new());
     request.encode(&mut payload);
-    duplex::put(&mut frame, Kind::Request, Serial::new(serial), &payload);
+    duplex::put(&mut frame, FrameKind::Request, Serial::new(serial), &payload);
     frame
 }
 
@@ -50,7 +50,7 @@ fn ends() -> Request<'static> {
 }
 
 fn add_node() -> Request<'static> {
-    Request::AdminCall(AdminCall::Change(Change::Add {
+    Request::AdminCall(AdminCall::Change(LayoutChange::Add {
         node: NodeId(1),
         host: "localhost".into(),
         port: 7,

@@ -323,7 +323,7 @@ fn a_mirror_must_be_allowed_to_write_and_to_alter_the_settings() {
 fn the_fields_of_a_mirror_need_their_rights() {
     use hutong_protocol::kafka::error_code::ErrorCode;
     use hutong_protocol::kafka::mirror_fields::{
-        Import, MIRROR_TAG, Snapshots, StateSnapshot, Wanted,
+        Import, MIRROR_TAG, Snapshots, StateSnapshot, WantedQueues,
     };
     use hutong_protocol::model::{MIRROR_SOURCE, ids::TopicId};
     use kafka_protocol::messages::{self as kafka, alter_share_group_offsets_request as alter};
@@ -334,7 +334,7 @@ fn the_fields_of_a_mirror_need_their_rights() {
     let start = kafka::AlterShareGroupOffsetsRequest::default().with_group_id(text("g"));
     node.must(&start.with_topics(vec![topic.with_partitions(vec![Default::default()])]));
     let field = |bytes: Vec<u8>| [(MIRROR_TAG, bytes.into())].into();
-    let wanted = field(Wanted { group: "g".into(), partitions: vec![partition] }.encode());
+    let wanted = field(WantedQueues { group: "g".into(), partitions: vec![partition] }.encode());
     let read =
         kafka::DescribeShareGroupOffsetsRequest::default().with_unknown_tagged_fields(wanted);
     let imports = Import::encode_all(&[Import {

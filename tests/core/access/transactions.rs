@@ -33,7 +33,7 @@ pub fn init(id: &str) -> InitProducerIdRequest {
 }
 
 pub fn produce_in(open: &Producer, topic: &str, base_sequence: i32) -> ProduceRequest {
-    let producer = record_batch::Producer { id: open.id, epoch: open.epoch, base_sequence };
+    let producer = record_batch::BatchProducer { id: open.id, epoch: open.epoch, base_sequence };
     let batch = with_attributes(build_batch(&[(None, b"xxxx")], START_MS, producer), TRANSACTIONAL);
     produce_batch(topic, 0, batch).with_transactional_id(Some(text(REFUND)))
 }

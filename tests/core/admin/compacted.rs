@@ -4,7 +4,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 
 use super::*;
 use hutong_protocol::kafka::record_batch::{
-    BATCH_HEADER_BYTES, Producer, build_batch, set_max_timestamp,
+    BATCH_HEADER_BYTES, BatchProducer, build_batch, set_max_timestamp,
 };
 
 const APPEND: i8 = 2;
@@ -28,7 +28,7 @@ fn told(broker: &mut Node, name: &str) -> (i8, String) {
 /// A batch of 200 records. Those with these indexes have no key, and the others an empty one.
 fn batch(keyless: &[i32], is_compressed: bool) -> Vec<u8> {
     let record = |index| ((!keyless.contains(&index)).then_some(&b""[..]), &[7; 300][..]);
-    let mut batch = build_batch(&(0..200).map(record).collect::<Vec<_>>(), 1, Producer::NONE);
+    let mut batch = build_batch(&(0..200).map(record).collect::<Vec<_>>(), 1, BatchProducer::NONE);
     if is_compressed {
         let records = batch.split_off(BATCH_HEADER_BYTES);
         batch.extend(zstd::bulk::compress(&records, 1).unwrap());

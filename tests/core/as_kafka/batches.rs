@@ -3,7 +3,9 @@
 use kafka_protocol::messages::FindCoordinatorResponse;
 
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, Producer, build_batch, update_crc};
+use hutong_protocol::kafka::record_batch::{
+    BATCH_HEADER_BYTES, BatchProducer, build_batch, update_crc,
+};
 use hutong_testkit::requests::{find_coordinator, produce_batch, produce_request};
 use hutong_testkit::{Cluster, START_MS, decode, frame};
 
@@ -17,7 +19,7 @@ const LZ4: u8 = 3;
 
 /// A batch whose header has this codec and this number of records.
 fn batch(codec: u8, count: usize, parts: &[&[u8]]) -> Vec<u8> {
-    let mut batch = build_batch(&vec![(None, &b"x"[..]); count], START_MS, Producer::NONE);
+    let mut batch = build_batch(&vec![(None, &b"x"[..]); count], START_MS, BatchProducer::NONE);
     batch.truncate(BATCH_HEADER_BYTES);
     batch.extend(parts.concat());
     let length = batch.len() as u32 - 12;
@@ -104,7 +106,7 @@ fn a_short_timeout_leaves_time_for_the_disk_and_a_hung_disk_is_still_told() {
     for (acks, timeout_ms) in [(1, 0), (1, -1), (1, 1), (-1, 0), (-1, -1)] {
         for (stall_ms, code) in [(100, ErrorCode::NONE), (5100, ErrorCode::REQUEST_TIMED_OUT)] {
             cluster.stall_disk(0, true);
-            let request = produce_request(Producer::NONE, b"x", "t", acks);
+            let request = produce_request(BatchProducer::NONE, b"x", "t", acks);
             let call = cluster.send(0, 9, &request.with_timeout_ms(timeout_ms));
             cluster.run_ms(stall_ms);
             cluster.stall_disk(0, false);

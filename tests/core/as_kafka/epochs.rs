@@ -1,7 +1,7 @@
 //! Tests that a leader epoch never falls under one topic name, and that all requests agree on it.
 
 use super::{create, described, raise, three_nodes};
-use hutong_core::shard::peers::wire::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::LayoutChange;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{self, batches};
 use hutong_protocol::model::ids::NodeId;
@@ -22,7 +22,9 @@ fn epoch(cluster: &mut Cluster) -> i32 {
 fn elect(cluster: &mut Cluster) {
     let (group, from) = (cluster.group_of(("t", 0)), cluster.leader_of(("t", 0)));
     let to = (from + 1) % 3;
-    cluster.change(0, Change::Transfer { group, to: NodeId(to as u32) }).expect("it may lead");
+    cluster
+        .change(0, LayoutChange::Transfer { group, to: NodeId(to as u32) })
+        .expect("it may lead");
     cluster.run_ms(2500);
     assert_eq!(cluster.leader_of(("t", 0)), to);
 }
@@ -68,7 +70,7 @@ fn all_requests_and_all_batches_have_the_epochs_of_metadata() {
     cluster.run_ms(500);
     elect(cluster);
     let (leader, second) = (cluster.leader_of(("t", 0)), epoch(cluster));
-    let produce = produce_request(record_batch::Producer::NONE, b"b", "t", -1);
+    let produce = produce_request(record_batch::BatchProducer::NONE, b"b", "t", -1);
     cluster.call(leader, 11, &produce);
 
     let mut fetch = |node, epoch| {

@@ -1,7 +1,7 @@
 //! Measures the memory of a leader with very many packed blocks.
 
 use hutong_core::dense::Block;
-use hutong_core::packs::{Index, Name, Pack, PackList, Record, Store};
+use hutong_core::packs::{ObjectName, Pack, PackList, PackRecord, PackStore, UploadedIndex};
 use hutong_core::replicated::Store as _;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
@@ -19,19 +19,21 @@ fn resident_bytes() -> f64 {
 #[test]
 #[ignore = "a measurement"]
 fn measure_ten_million_packed_blocks() {
-    let (mut store, mut list, before) = (Store::default(), PackList::default(), resident_bytes());
-    let name = |number| Name { owner: 1, group: RaftGroupId(0), token: 2, number };
+    let (mut store, mut list, before) =
+        (PackStore::default(), PackList::default(), resident_bytes());
+    let name = |number| ObjectName { owner: 1, group: RaftGroupId(0), token: 2, number };
     let packs = 10_000_000 / 32;
     for nth in 0..packs {
         let (first, file) = (Offset(nth), DenseId(store.next));
         let next = Offset(nth + 1);
         let block = Block { first, next, max_timestamp: nth, at: 0, bytes: BLOCK_BYTES, file };
         let pack = Pack::new(file.0, (0..32).map(|key| (PartitionKey(key), block)).collect());
-        let added = Record::Added { name: name(file.0), replaces: None, at: Wallclock(0), pack };
+        let added =
+            PackRecord::Added { name: name(file.0), replaces: None, at: Wallclock(0), pack };
         assert!(store.apply(&added));
         list.follow(&added, &store);
-        if let Some(index) = Index::of(&store.recent).filter(|it| it.count == 128) {
-            assert!(store.apply(&Record::Indexed {
+        if let Some(index) = UploadedIndex::of(&store.recent).filter(|it| it.count == 128) {
+            assert!(store.apply(&PackRecord::Indexed {
                 name: name(store.next),
                 replaces: None,
                 index

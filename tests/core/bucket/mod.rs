@@ -17,7 +17,7 @@ use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 use hutong_core::shard::ShardConfig;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_protocol::limits::PackSizes;
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::{create_topic, list_offsets_at, produce_batch};
@@ -67,7 +67,7 @@ fn value_at(offset: i64) -> String {
 
 #[track_caller]
 fn put_at(cluster: &mut Cluster, to: Partition, offset: i64, timestamp: i64) {
-    let batch = build_batch(&[(None, value_at(offset).as_bytes())], timestamp, Producer::NONE);
+    let batch = build_batch(&[(None, value_at(offset).as_bytes())], timestamp, BatchProducer::NONE);
     let leader = cluster.leader_of(to);
     let answer = cluster.call(leader, 11, &produce_batch(to.0, to.1, batch));
     assert_eq!(produced(&answer), Ok(offset));

@@ -4,7 +4,7 @@ use super::*;
 use crate::moves::{begin, cancel, listed, relocate, wait_for_end};
 use hutong_core::shard::boundary::bucket::{BucketEvent, BucketState};
 use hutong_core::shard::input::DiskSpace;
-use hutong_protocol::kafka::move_fields::Listed;
+use hutong_protocol::kafka::move_fields::ListedMove;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::moves::{Cancellation, Obstacle};
 use hutong_protocol::model::release::FeatureLevel;
@@ -40,7 +40,7 @@ fn with_history(layout: Layout, level: FeatureLevel) -> Cluster {
     for first in (0..HISTORY).step_by(20) {
         let values = Vec::from_iter((first..first + 20).map(value_at));
         let records = Vec::from_iter(values.iter().map(|value| (None, value.as_bytes())));
-        let request = produce_batch(T.0, T.1, build_batch(&records, now, Producer::NONE));
+        let request = produce_batch(T.0, T.1, build_batch(&records, now, BatchProducer::NONE));
         let leader = cluster.leader_of(T);
         assert_eq!(produced(&cluster.call(leader, 11, &request)), Ok(first));
     }
@@ -198,7 +198,7 @@ fn a_copy_waits_for_its_uploads_and_says_so() {
     cluster.set_bucket(uploader, BucketState::Away);
     begin(cluster, T, TARGET);
     cluster.run_ms(12_000);
-    let Some(Listed::Moving { progress: Some(progress), .. }) = listed(cluster, T) else {
+    let Some(ListedMove::Moving { progress: Some(progress), .. }) = listed(cluster, T) else {
         panic!("the move is over");
     };
     assert_eq!(progress.obstacle, Some(Obstacle::Uploads));
@@ -224,7 +224,7 @@ fn a_copy_is_cancelled_if_no_upload_makes_room_on_a_disk() {
     cluster.disk(0).space = Some(DiskSpace { total: 100 * MIB, free: 15 * MIB });
     begin(cluster, T, TARGET);
     cluster.run_coarsely_ms(70_000);
-    assert_eq!(listed(cluster, T), Some(Listed::Cancelled(Cancellation::NoSpace)));
+    assert_eq!(listed(cluster, T), Some(ListedMove::Cancelled(Cancellation::NoSpace)));
     assert_eq!(groups_with_objects(cluster), [SOURCE]);
 }
 

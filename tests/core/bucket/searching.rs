@@ -31,7 +31,7 @@ fn write(cluster: &mut Cluster, timestamps: &[i64]) {
             value: Some(&value),
             timestamp_delta_ms: timestamp - some[0],
         });
-        let batch = build_timed_batch(&Vec::from_iter(records), some[0], Producer::NONE);
+        let batch = build_timed_batch(&Vec::from_iter(records), some[0], BatchProducer::NONE);
         assert!(produced(&cluster.call(0, 11, &produce_batch("t", 0, batch))).is_ok());
     }
 }

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::cluster::with_roles;
 use hutong_core::shard::{Endpoint, Endpoints};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_testkit::requests::{
     delete_topics, describe_quorum, fetch, find_coordinator, metadata, produce_request, text,
 };
@@ -155,7 +155,7 @@ fn a_topic_is_found_by_its_id_whatever_name_stands_beside_it() {
 
 /// Sends a record to each of these topics and partitions, in version 13.
 fn produce_by_id(cluster: &mut Cluster, node: usize, to: &[(Uuid, i32)]) -> ProduceResponse {
-    let mut request = produce_request(Producer::NONE, b"x", "", -1);
+    let mut request = produce_request(BatchProducer::NONE, b"x", "", -1);
     let topic = request.topic_data.remove(0);
     for (id, partition) in to {
         let mut topic = topic.clone().with_topic_id(*id);

@@ -4,7 +4,7 @@ use crate::cluster::{Roles, with_roles};
 use hutong_core::shard::boundary::disk_user::DiskUser;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::report::numbers::ReplicaLag;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::produce_batch;
 
@@ -32,7 +32,8 @@ fn produce(cluster: &mut Cluster, seconds: u64) -> u64 {
     let (until, mut count) = (cluster.now_ms() + 1000 * seconds, 0);
     while cluster.now_ms() < until {
         let next = cluster.now_ms() + PERIOD_MS;
-        let batch = build_batch(&[(None, VALUE)], cluster.clocks().wallclock.0, Producer::NONE);
+        let batch =
+            build_batch(&[(None, VALUE)], cluster.clocks().wallclock.0, BatchProducer::NONE);
         let answer = cluster.call_within(cluster.leader(), 11, &produce_batch("t", 0, batch), 1000);
         assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
         cluster.run_ms(next.saturating_sub(cluster.now_ms()));

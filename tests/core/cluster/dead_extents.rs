@@ -6,7 +6,7 @@ use crate::cluster::settled::{bring_back, offsets, put_into, restart_keeping};
 use hutong_core::dense::jobs::Task;
 use hutong_core::journal::format::{Entry, RunKind};
 use hutong_core::shard::output::Output;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::produce_batch;
 
@@ -36,7 +36,8 @@ impl Load {
     /// Writes one entry with a record of each of these topics, and one of "a".
     fn send(&mut self, topics: &[&str]) {
         let now = self.cluster.clocks().wallclock.0;
-        let batch = |value: &[u8]| build_batch(&[(Some(&b"key"[..]), value)], now, Producer::NONE);
+        let batch =
+            |value: &[u8]| build_batch(&[(Some(&b"key"[..]), value)], now, BatchProducer::NONE);
         let mut request = produce_batch("a", 0, batch(&vec![self.count as u8; VALUE_BYTES]));
         for topic in topics {
             let value = if *topic == "t" { SECRET.repeat(20) } else { vec![7; 100] };

@@ -1,14 +1,14 @@
 //! Tests snapshots under random faults: crashes, stops, cut links and a disk that hangs.
 
 use super::snapshots::{cluster, restart_cleanly};
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_testkit::{Cluster, Dice, Outcome};
 
 /// Produces records, if there is a leader.
 fn append(cluster: &mut Cluster, count: usize, acknowledged: &mut i64) {
     for _ in 0..count {
         let Some(leader) = cluster.leader_if_any() else { return cluster.run_ms(300) };
-        let outcome = cluster.produce_as(Producer::NONE, &[b'x'; 3500], leader, "t", -1);
+        let outcome = cluster.produce_as(BatchProducer::NONE, &[b'x'; 3500], leader, "t", -1);
         if let Outcome::At(offset) = outcome {
             assert!(offset >= *acknowledged, "{offset} was given twice");
             *acknowledged = offset + 1;

@@ -2,9 +2,9 @@
 
 use hutong_core::shard::boundary::access::TlsPeer;
 use hutong_core::shard::input::Input;
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
 use hutong_core::shard::report::readiness::Uncounted;
-use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, NewRecord, build_timed_batch};
 use hutong_protocol::limits::JOURNAL_ENTRIES_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::Cluster;
@@ -23,7 +23,7 @@ pub fn leaders(cluster: &mut Cluster, asked: usize, topic: &str) -> Vec<Option<u
 
 /// Creates the topic `t` with a partition of one replica on each node. Returns that of `node`.
 pub fn lone_partition_on(cluster: &mut Cluster, node: usize, settings: &[(&str, &str)]) -> i32 {
-    let groups = Change::AddGroups { count: cluster.node_count() as u32, copies: 1 };
+    let groups = LayoutChange::AddGroups { count: cluster.node_count() as u32, copies: 1 };
     cluster.change(0, groups).expect("they are added");
     cluster.run_ms(1000);
     let request = create_topic("t", cluster.node_count() as i32, 1, settings);
@@ -36,7 +36,7 @@ pub fn lone_partition_on(cluster: &mut Cluster, node: usize, settings: &[(&str, 
 /// Whether a node acknowledges a record for a partition of `t`. All records have the same key.
 pub fn takes_record(cluster: &mut Cluster, node: usize, partition: i32) -> bool {
     let record = NewRecord { key: Some(b"key"), value: Some(&[0; 1000]), timestamp_delta_ms: 0 };
-    let batch = build_timed_batch(&[record], cluster.clocks().wallclock.0, Producer::NONE);
+    let batch = build_timed_batch(&[record], cluster.clocks().wallclock.0, BatchProducer::NONE);
     let answer = cluster.send(node, 11, &produce_batch("t", partition, batch)).within(cluster, 200);
     answer.is_some_and(|answer| answer.responses[0].partition_responses[0].error_code == 0)
 }

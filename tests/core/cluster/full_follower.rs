@@ -2,7 +2,7 @@
 
 use crate::cluster::settled::offsets;
 use hutong_core::shard::ShardConfig;
-use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, NewRecord, build_timed_batch};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::requests::produce_batch;
 use hutong_testkit::{Cluster, Outcome};
@@ -55,7 +55,7 @@ fn put(cluster: &mut Cluster, topic: &str, key: usize) -> i64 {
     let (key, value) = (key.to_string(), [7; VALUE_BYTES]);
     let record =
         NewRecord { key: Some(key.as_bytes()), value: Some(&value), timestamp_delta_ms: 0 };
-    let batch = build_timed_batch(&[record], cluster.clocks().wallclock.0, Producer::NONE);
+    let batch = build_timed_batch(&[record], cluster.clocks().wallclock.0, BatchProducer::NONE);
     let request = produce_batch(topic, 0, batch);
     let offset = (0..3).find_map(|node| {
         let connection = cluster.send(node, 11, &request);

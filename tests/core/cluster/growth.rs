@@ -1,8 +1,8 @@
 //! Tests when a cluster adds Raft groups by itself, and that every node knows the groups' loads.
 
-use hutong_core::metadata::layout::growth::Room;
+use hutong_core::metadata::layout::growth::JournalRoom;
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::wire::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::LayoutChange;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::create_topic;
@@ -14,7 +14,7 @@ const ADDED: &str = "Raft groups were added";
 /// Three nodes with a group for each of them, beside group 0.
 fn growing() -> Cluster {
     Cluster::start_with(3, |_, config| {
-        (config.groups, config.room) = (4, Room::default());
+        (config.groups, config.room) = (4, JournalRoom::default());
     })
 }
 
@@ -63,13 +63,13 @@ fn a_new_node_brings_its_group_once_however_often_it_comes_and_goes() {
 #[test]
 fn groups_wait_for_the_last_node_with_fixed_groups() {
     let mut cluster = growing();
-    restart_with(&mut cluster, 1, |config| config.room = Room::FIXED);
+    restart_with(&mut cluster, 1, |config| config.room = JournalRoom::FIXED);
     add_fourth(&mut cluster);
     assert_eq!(
         (cluster.catalog().groups(), said(&cluster, "node 1 was started with --groups")),
         (4, 1)
     );
-    restart_with(&mut cluster, 1, |config| config.room = Room::default());
+    restart_with(&mut cluster, 1, |config| config.room = JournalRoom::default());
     assert_eq!(cluster.catalog().groups(), 5);
 }
 
@@ -100,7 +100,7 @@ fn every_node_knows_the_bytes_and_the_traffic_of_a_group_also_after_a_new_leader
         cluster.run_ms(250);
     }
     let to = NodeId((cluster.leader() as u32 + 1) % 3);
-    cluster.change(0, Change::Transfer { group, to }).expect("it may lead");
+    cluster.change(0, LayoutChange::Transfer { group, to }).expect("it may lead");
     cluster.run_ms(5000);
     // 10 MB were written within the 15 s that the nodes have run.
     for load in loads(&cluster) {

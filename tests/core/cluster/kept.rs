@@ -3,11 +3,11 @@
 use kafka_protocol::messages::FetchRequest;
 
 use crate::cluster::settled::{bring_back, restart_keeping};
-use hutong_core::dense::{Job, JobSlot};
+use hutong_core::dense::{DenseJob, JobSlot};
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{self, Producer};
+use hutong_protocol::kafka::record_batch::{self, BatchProducer};
 use hutong_protocol::model::ids::DenseId;
 use hutong_testkit::requests::{fetch_from, produce_request};
 use hutong_testkit::{Cluster, Outcome};
@@ -218,7 +218,7 @@ fn settle_small_runs(run_bytes: usize, retention_ms: &str) -> (usize, u64) {
     for offset in 0..count {
         let value = vec![offset as u8; run_bytes];
         let [mut request, other] =
-            ["a", "b"].map(|topic| produce_request(Producer::NONE, &value, topic, -1));
+            ["a", "b"].map(|topic| produce_request(BatchProducer::NONE, &value, topic, -1));
         request.topic_data.extend(other.topic_data);
         cluster.call(0, 11, &request);
     }
@@ -329,8 +329,7 @@ fn a_member_that_was_away_gets_the_records_of_kept_segments() {
 #[test]
 fn a_snapshot_waits_for_the_job_that_keeps_a_segment_of_the_old_journal() {
     let mut cluster = cluster(3);
-    let keeps =
-        |it: &Output| matches!(it, Output::RunJob(job) if Job::job_slot(job) == JobSlot::Settle);
+    let keeps = |it: &Output| matches!(it, Output::RunJob(job) if DenseJob::job_slot(job) == JobSlot::Settle);
     cluster.hang(2, keeps);
     let count = fill(&mut cluster, 3, |_, _| ());
     cluster.pause(2, true);

@@ -6,7 +6,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{CopiedRange, MIRROR_ACKS};
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::record_batch::{
-    self, Producer, build_batch, set_base_offset_and_epoch,
+    self, BatchProducer, build_batch, set_base_offset_and_epoch,
 };
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::{MIRROR_EPOCH, MIRROR_SOURCE};
@@ -34,7 +34,7 @@ fn cluster(nodes: usize) -> Cluster {
 fn copied_range(from: i64, offsets: &[i64], value_bytes: usize) -> Vec<u8> {
     let mut copied_range = CopiedRange::new(from, 0);
     for offset in offsets {
-        let mut batch = build_batch(&[(None, &vec![1; value_bytes][..])], 5, Producer::NONE);
+        let mut batch = build_batch(&[(None, &vec![1; value_bytes][..])], 5, BatchProducer::NONE);
         set_base_offset_and_epoch(&mut batch, *offset, 40);
         copied_range.add(&batch);
     }
@@ -146,7 +146,8 @@ fn a_copied_range_is_only_written_where_the_log_ends_and_only_if_it_is_whole() {
 #[test]
 fn a_topic_takes_a_mirror_or_producers_and_no_mirror_behind_a_producer() {
     let mut cluster = cluster(1);
-    let own = build_batch(&[(None, &b"v"[..])], 5, Producer { id: 0, epoch: 0, base_sequence: 0 });
+    let own =
+        build_batch(&[(None, &b"v"[..])], 5, BatchProducer { id: 0, epoch: 0, base_sequence: 0 });
     assert_eq!(send(&mut cluster, copied_range(0, &[5], 9)), ErrorCode::NONE);
     assert_eq!(send_with(&mut cluster, -1, own.clone()), ErrorCode::POLICY_VIOLATION);
     cluster.configure(Some("t"), MIRROR_SOURCE, "");

@@ -2,12 +2,12 @@
 
 use hutong_core::shard::log::checkpoint;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_testkit::{Cluster, Outcome};
 
 /// Sends a batch of a producer. Its timestamp is the time at which the rig began.
 fn send(cluster: &mut Cluster, id: i64, base_sequence: i32) -> Outcome {
-    let producer = Producer { id, epoch: 0, base_sequence };
+    let producer = BatchProducer { id, epoch: 0, base_sequence };
     cluster.produce_as(producer, b"record", cluster.leader(), "t", -1)
 }
 

@@ -4,7 +4,7 @@ use hutong_core::dense::JobSlot;
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::compact;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
+use hutong_protocol::kafka::record_batch::{self, BatchProducer, NewRecord, build_timed_batch};
 use hutong_protocol::limits::JOURNAL_TIMES_MAX;
 use hutong_testkit::requests::{create_topic, fetch_from, produce_batch};
 use hutong_testkit::{Cluster, Outcome};
@@ -36,7 +36,7 @@ pub fn put(cluster: &mut Cluster, key: &str, has_value: bool) {
 pub fn put_into(cluster: &mut Cluster, topic: &str, key: &str, value: Option<&[u8]>) {
     let now = cluster.clocks().wallclock.0;
     let record = NewRecord { key: Some(key.as_bytes()), value, timestamp_delta_ms: 0 };
-    let request = produce_batch(topic, 0, build_timed_batch(&[record], now, Producer::NONE));
+    let request = produce_batch(topic, 0, build_timed_batch(&[record], now, BatchProducer::NONE));
     let answer = cluster.call_within(cluster.leader(), 11, &request, 1000);
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 }

@@ -1,6 +1,6 @@
 //! Tests which node leads if disks are slow.
 
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::produce_request;
 
@@ -18,7 +18,7 @@ fn cluster(nodes: usize) -> Cluster {
 /// Produces records of a megabyte, two at a time and each pair after the last was answered.
 /// Returns how many milliseconds that took.
 fn produce(cluster: &mut Cluster, pairs: usize) -> u64 {
-    let request = produce_request(Producer::NONE, &vec![7; 1_000_000], "t", -1);
+    let request = produce_request(BatchProducer::NONE, &vec![7; 1_000_000], "t", -1);
     let began = cluster.now_ms();
     for _ in 0..pairs {
         let leader = cluster.leader();

@@ -1,6 +1,6 @@
 //! Tests clusters whose queues are as small as under a memory limit, and the bound without one.
 
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_protocol::limits::PEER_QUEUE_BYTES_MAX;
 use hutong_testkit::requests::produce_request;
 use hutong_testkit::{Cluster, Outcome};
@@ -23,7 +23,7 @@ fn a_leader_waits_for_slow_followers_and_then_replicates_all_through_small_queue
     let mut cluster = cluster();
     (1..3).for_each(|node| cluster.stall_disk(node, true));
     // These producers only wait for the leader's disk.
-    let request = produce_request(Producer::NONE, &vec![7; 600_000], "t", 3);
+    let request = produce_request(BatchProducer::NONE, &vec![7; 600_000], "t", 3);
     let mut waiting = Vec::from_iter((0..RECORDS).map(|_| cluster.send(0, 11, &request)));
     cluster.run_ms(100);
     waiting.retain(|client| client.within(&mut cluster, 1).is_none());

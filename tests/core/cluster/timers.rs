@@ -1,9 +1,9 @@
 //! Tests work that time alone asks for. Neither load nor restarts may put it off.
 
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::wire::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::LayoutChange;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::requests::{commit, produce_request};
 use hutong_testkit::{Cluster, Outcome};
@@ -13,7 +13,7 @@ fn records_without_a_response_outlast_their_timeout_in_the_queue() {
     let mut cluster = Cluster::with_topic(1);
     cluster.stall_disk(0, true);
     for timeout_ms in [0, 0, -1, 100] {
-        let request = produce_request(Producer::NONE, b"record", "t", 0);
+        let request = produce_request(BatchProducer::NONE, b"record", "t", 0);
         cluster.send(0, 11, &request.with_timeout_ms(timeout_ms));
         cluster.run_ms(200);
     }
@@ -53,7 +53,7 @@ fn offsets_expire_although_no_leader_stays_for_ten_minutes() {
     cluster.run_ms(3000);
     assert_eq!(cluster.committed_offset(cluster.leader(), "t"), 7);
     let to = NodeId((cluster.leader() as u32 + 1) % 3);
-    cluster.change(0, Change::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
+    cluster.change(0, LayoutChange::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
     cluster.run_ms(12_000);
     assert_eq!(cluster.committed_offset(cluster.leader(), "t"), -1);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
-    self, CODEC_NONE, CODEC_ZSTD, NewRecord, Producer, build_full_batch,
+    self, BatchProducer, CODEC_NONE, CODEC_ZSTD, NewRecord, build_full_batch,
 };
 use hutong_protocol::kafka::share::Verdict::Reject;
 use hutong_protocol::kafka::unpack::Unpacked;
@@ -62,7 +62,7 @@ fn put(cluster: &mut Cluster, to: Partition, value: &[u8], codec: u8) -> i64 {
     let record = NewRecord { key: Some(b"key"), value: Some(value), timestamp_delta_ms: 0 };
     let headers = [(b"own".to_vec(), Some(b"kept".to_vec()))];
     let records = [(record, &headers[..])].into_iter();
-    let batch = build_full_batch(records, cluster.clocks().wallclock.0, Producer::NONE, codec);
+    let batch = build_full_batch(records, cluster.clocks().wallclock.0, BatchProducer::NONE, codec);
     let leader = cluster.leader_of(to);
     produced(&cluster.call(leader, 11, &produce_batch(to.0, to.1, batch.unwrap()))).unwrap()
 }

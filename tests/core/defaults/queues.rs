@@ -44,7 +44,7 @@ fn put_due(cluster: &mut Cluster, dues: &[Option<String>], codec: u8) {
     let headers = Vec::from_iter(dues.iter().map(|due| Vec::from_iter(due.iter().map(header))));
     let job = || NewRecord { key: None, value: Some(&[7; 100]), timestamp_delta_ms: 0 };
     let records = headers.iter().map(|headers| (job(), &headers[..]));
-    let batch = build_full_batch(records, now(cluster), record_batch::Producer::NONE, codec);
+    let batch = build_full_batch(records, now(cluster), record_batch::BatchProducer::NONE, codec);
     let leader = cluster.leader_of(HERE);
     produced(&cluster.call(leader, 11, &produce_batch("t", 0, batch.unwrap()))).unwrap();
 }

@@ -23,7 +23,7 @@ fn load(cluster: &mut Cluster, seconds: u64, thousands: [usize; 3]) {
         for (number, thousands) in (0..).zip(thousands).filter(|(_, thousands)| *thousands > 0) {
             let (to, value) = (("t", number), "x".repeat(1000 * thousands));
             let node = cluster.leader_of(to);
-            _ = send(cluster, node, to, Producer::NONE, &value);
+            _ = send(cluster, node, to, BatchProducer::NONE, &value);
         }
         cluster.run_coarsely_ms(until.saturating_sub(cluster.now_ms()));
     }
@@ -70,11 +70,12 @@ fn a_partition_that_alone_fills_a_shard_is_not_moved_around() {
 #[test]
 fn pinned_partitions_stay_until_they_are_unpinned_and_all_stay_without_the_setting() {
     let cluster = &mut crowded(Layout::Shards);
-    (0..3)
-        .for_each(|number| _ = reassign(cluster, "t", Goal::Group(CROWDED).for_partition(number)));
+    (0..3).for_each(|number| {
+        _ = reassign(cluster, "t", MoveGoal::Group(CROWDED).for_partition(number))
+    });
     load(cluster, 70, [20; 3]);
     cluster.set(None, "hutong.balance", "leaders").unwrap();
-    reassign(cluster, "t", Goal::Unpinned.for_partition(2));
+    reassign(cluster, "t", MoveGoal::Unpinned.for_partition(2));
     load(cluster, 70, [20; 3]);
     assert_eq!(moves(cluster), 0);
     cluster.set(None, "hutong.balance", "all").unwrap();

@@ -62,7 +62,7 @@ fn the_batches_keep_every_byte() {
 #[test]
 fn a_batch_that_the_source_has_acknowledged_is_stored_once_if_the_target_gets_it_again() {
     in_each_layout(|cluster| {
-        let nth = |base_sequence| Producer { id: 7, epoch: 0, base_sequence };
+        let nth = |base_sequence| BatchProducer { id: 7, epoch: 0, base_sequence };
         let source = cluster.leader_of(MOVED);
         assert_eq!(send(cluster, source, MOVED, nth(0), "a"), Ok(0));
         assert_eq!(send(cluster, source, MOVED, nth(1), "b"), Ok(1));
@@ -158,7 +158,7 @@ fn queues_with_more_state_than_one_entry_holds_move_whole() {
     cluster.call(
         node,
         11,
-        &produce_batch(MOVED.0, MOVED.1, build_batch(&records, 0, Producer::NONE)),
+        &produce_batch(MOVED.0, MOVED.1, build_batch(&records, 0, BatchProducer::NONE)),
     );
     let state_bytes = |cluster: &Cluster, group: RaftGroupId| {
         let (mut bytes, shard) = (Vec::new(), cluster.shard(group.0 as usize).unwrap());
@@ -197,7 +197,7 @@ fn queues_with_more_state_than_one_entry_holds_move_whole() {
 #[test]
 fn a_checkpoint_of_the_catalog_has_finished_cancelled_and_unfinished_moves() {
     let cluster = &mut Layout::OneShard.start();
-    reassign(cluster, "t", Goal::Group(TARGET).for_partition(MOVED.1));
+    reassign(cluster, "t", MoveGoal::Group(TARGET).for_partition(MOVED.1));
     wait_for_end(cluster);
     for partition in [THIRD, MOVED] {
         cluster.stall_group(0, Some(SOURCE));

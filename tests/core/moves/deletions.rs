@@ -32,7 +32,7 @@ fn with_secret_at(level: FeatureLevel, layout: Layout, settings: &[(&str, &str)]
 fn put(cluster: &mut Cluster, to: Partition, key: &str, value: Option<&str>) {
     let (key, value) = (Some(key.as_bytes()), value.map(str::as_bytes));
     let record = NewRecord { key, value, timestamp_delta_ms: 0 };
-    let batch = build_timed_batch(&[record], cluster.clocks().wallclock.0, Producer::NONE);
+    let batch = build_timed_batch(&[record], cluster.clocks().wallclock.0, BatchProducer::NONE);
     let node = cluster.leader_of(to);
     produced(&cluster.call(node, 11, &produce_batch(to.0, to.1, batch))).unwrap();
 }
@@ -157,7 +157,7 @@ fn no_consumer_waits_after_a_move_during_which_nothing_was_compacted() {
 #[test]
 fn below_level_6_a_move_is_cancelled_if_it_would_bring_a_removed_value_back() {
     let cluster = &mut with_outdated_copy(FeatureLevel::FLOOR, &[]);
-    assert_eq!(listed(cluster, MOVED), Some(Listed::Cancelled(Cancellation::Deadline)));
+    assert_eq!(listed(cluster, MOVED), Some(ListedMove::Cancelled(Cancellation::Deadline)));
     cluster.restart(0);
     relocate(cluster, MOVED, TARGET);
     assert_secret_stays_gone(cluster, 0);
@@ -243,7 +243,7 @@ fn a_move_that_waits_past_the_deadline_is_cancelled_and_its_copy_is_erased() {
     let cluster = &mut with_secret(Layout::Nodes, &DEADLINE);
     begin_waiting(cluster);
     cluster.run_coarsely_ms(65_000);
-    assert_eq!(listed(cluster, MOVED), Some(Listed::Cancelled(Cancellation::Deadline)));
+    assert_eq!(listed(cluster, MOVED), Some(ListedMove::Cancelled(Cancellation::Deadline)));
     cluster.restart(0);
     cluster.run_coarsely_ms(60_000);
     assert_eq!((holders(cluster), cluster.written(MOVED)), (vec![SOURCE], vec![SECRET.into()]));

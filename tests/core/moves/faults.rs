@@ -41,7 +41,7 @@ fn a_crash_of_all_nodes_at_any_step_loses_and_doubles_nothing() {
 fn a_record_is_refused_or_arrives_at_any_step() {
     for layout in [Layout::Shards, Layout::Nodes] {
         at_each_step(layout, |cluster| {
-            let outcome = send(cluster, SOURCE.0 as usize, MOVED, Producer::NONE, "late");
+            let outcome = send(cluster, SOURCE.0 as usize, MOVED, BatchProducer::NONE, "late");
             wait_for_end(cluster);
             let values = cluster.read(MOVED, 3, Isolation::Committed);
             match outcome {
@@ -122,7 +122,7 @@ fn a_move_that_would_fill_the_target_s_disk_is_cancelled_with_the_reason() {
     cluster.disk(target).space = Some(DiskSpace { total: 100 << 20, free: 21 << 20 });
     begin(cluster, MOVED, TARGET);
     wait_for_end(cluster);
-    assert_eq!(listed(cluster, MOVED), Some(Listed::Cancelled(Cancellation::NoSpace)));
+    assert_eq!(listed(cluster, MOVED), Some(ListedMove::Cancelled(Cancellation::NoSpace)));
     assert_eq!((cluster.group_of(MOVED), cluster.written(MOVED).len()), (SOURCE, 6));
 }
 
@@ -135,7 +135,7 @@ fn a_full_disk_of_one_of_the_target_s_followers_cancels_the_move_too() {
     (0..3).for_each(|node| cluster.throttle_disk(node, Some(1000)));
     begin(cluster, MOVED, TARGET);
     wait_for_end(cluster);
-    assert_eq!(listed(cluster, MOVED), Some(Listed::Cancelled(Cancellation::NoSpace)));
+    assert_eq!(listed(cluster, MOVED), Some(ListedMove::Cancelled(Cancellation::NoSpace)));
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_batch_that_is_queued_in_the_turn_of_the_fence_is_refused() {
     begin(cluster, MOVED, TARGET);
     cluster.run_ms(100);
     assert!(!is_fenced(cluster), "the seal waits for the disk");
-    let batch = build_batch(&[(None, b"behind")], 0, Producer::NONE);
+    let batch = build_batch(&[(None, b"behind")], 0, BatchProducer::NONE);
     let call = cluster.send(source, 11, &produce_batch(MOVED.0, MOVED.1, batch));
     cluster.run_ms(10);
     cluster.stall_group(source, None);
@@ -265,7 +265,7 @@ fn a_search_by_time_and_a_worker_follow_a_move_that_ends_while_the_disk_is_read(
 #[test]
 fn a_replica_that_gets_a_snapshot_at_any_step_has_the_fence_or_the_state_snapshot() {
     for group in [SOURCE, TARGET] {
-        let nth = |base_sequence| Producer { id: 7, epoch: 0, base_sequence };
+        let nth = |base_sequence| BatchProducer { id: 7, epoch: 0, base_sequence };
         let prepare = |cluster: &mut Cluster| send(cluster, 2, MOVED, nth(0), "a").unwrap();
         at_each_step_after(Layout::Nodes, prepare, |cluster, _| {
             cluster.kill(0);

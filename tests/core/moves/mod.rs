@@ -22,8 +22,8 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
 };
 
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing};
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::move_fields::{ListedMove, Listing, MoveGoal};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::moves::{Cancellation, Obstacle};
 use hutong_testkit::Cluster;
@@ -64,7 +64,7 @@ fn reassign(
 
 #[track_caller]
 pub(crate) fn begin(cluster: &mut Cluster, (topic, number): Partition, to: RaftGroupId) {
-    let (code, why) = reassign(cluster, topic, Goal::Planned(to).for_partition(number));
+    let (code, why) = reassign(cluster, topic, MoveGoal::Planned(to).for_partition(number));
     assert_eq!(code, ErrorCode::NONE, "{why}");
 }
 
@@ -99,17 +99,17 @@ pub(crate) fn relocate(cluster: &mut Cluster, partition: Partition, to: RaftGrou
 }
 
 /// The state that a partition's leader lists for the only move.
-pub(crate) fn listed(cluster: &mut Cluster, partition: Partition) -> Option<Listed> {
+pub(crate) fn listed(cluster: &mut Cluster, partition: Partition) -> Option<ListedMove> {
     let node = cluster.leader_of(partition);
     let topics = cluster.call(node, 0, &Listing::WithCancelled.request()).topics;
-    Listed::of(topics.first()?.partitions.first()?)
+    ListedMove::of(topics.first()?.partitions.first()?)
 }
 
 /// The obstacle that keeps the only move waiting.
 #[track_caller]
 fn obstacle(cluster: &mut Cluster) -> Option<Obstacle> {
     match listed(cluster, MOVED) {
-        Some(Listed::Moving { progress: Some(progress), .. }) => progress.obstacle,
+        Some(ListedMove::Moving { progress: Some(progress), .. }) => progress.obstacle,
         other => panic!("the move is listed as {other:?}"),
     }
 }
@@ -131,7 +131,7 @@ fn at_each_step_after<T>(
         let cluster = &mut layout.start();
         let prepared = prepare(cluster);
         let node = cluster.leader_of_group(RaftGroupId(0));
-        cluster.send(node, 1, &request("t", Goal::Group(TARGET).for_partition(MOVED.1)));
+        cluster.send(node, 1, &request("t", MoveGoal::Group(TARGET).for_partition(MOVED.1)));
         cluster.run_ms(turns);
         let is_fenced = is_fenced(cluster);
         was_fenced |= is_fenced;
@@ -150,7 +150,7 @@ fn send(
     cluster: &mut Cluster,
     node: usize,
     (topic, number): Partition,
-    producer: Producer,
+    producer: BatchProducer,
     value: &str,
 ) -> Result<i64, ErrorCode> {
     let batch = build_batch(&[(None, value.as_bytes())], cluster.clocks().wallclock.0, producer);
@@ -162,6 +162,6 @@ fn send(
 fn append(cluster: &mut Cluster, to: Partition, values: &[&str]) -> i64 {
     let node = cluster.leader_of(to);
     let offsets =
-        values.iter().map(|value| send(cluster, node, to, Producer::NONE, value).unwrap());
+        values.iter().map(|value| send(cluster, node, to, BatchProducer::NONE, value).unwrap());
     offsets.fold(-1, i64::max)
 }

@@ -14,7 +14,7 @@ use kafka_protocol::messages::ProduceRequest;
 const ELSEWHERE: Result<i64, ErrorCode> = Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
 
 fn send_numbered(cluster: &mut Cluster, node: usize, sequence: i32) -> Result<i64, ErrorCode> {
-    let producer = Producer { id: 7, epoch: 0, base_sequence: sequence };
+    let producer = BatchProducer { id: 7, epoch: 0, base_sequence: sequence };
     send(cluster, node, MOVED, producer, &sequence.to_string())
 }
 
@@ -123,9 +123,9 @@ fn queue_first(
         produce_batch(topic, number, build_batch(&[(None, b"0")], 0, producer))
     };
     cluster.stall_disk(0, true);
-    cluster.send(0, 11, &request(neighbour, Producer::NONE));
+    cluster.send(0, 11, &request(neighbour, BatchProducer::NONE));
     cluster.run_ms(1);
-    let first = request(MOVED, Producer { id: 7, epoch: 0, base_sequence: 0 });
+    let first = request(MOVED, BatchProducer { id: 7, epoch: 0, base_sequence: 0 });
     let call = cluster.send(0, 11, &first.with_timeout_ms(timeout_ms));
     cluster.run_ms(1);
     cluster.stall_group(0, Some(SOURCE));
@@ -165,7 +165,7 @@ fn no_batch_overtakes_one_that_has_timed_out_in_the_queue() {
 fn fill_up(cluster: &mut Cluster, neighbour: Partition) {
     cluster.fill_disk(0, true);
     for value in ["x".repeat(50_000), "x".into()] {
-        while send(cluster, 0, neighbour, Producer::NONE, &value).is_ok() {}
+        while send(cluster, 0, neighbour, BatchProducer::NONE, &value).is_ok() {}
     }
 }
 

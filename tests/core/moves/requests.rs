@@ -50,13 +50,13 @@ fn a_move_is_listed_as_kafka_lists_it_until_it_is_cancelled() {
 fn a_target_that_cannot_be_is_refused_and_changes_nothing() {
     let cluster = &mut Layout::Nodes.start();
     let version = cluster.catalog().version;
-    let groups = [0, 99].map(|group| Goal::Group(RaftGroupId(group)).for_partition(MOVED.1));
+    let groups = [0, 99].map(|group| MoveGoal::Group(RaftGroupId(group)).for_partition(MOVED.1));
     let brokers = [&[][..], &[-1], &[9000], &[1000, 1001]].map(to_brokers);
     for asked in groups.into_iter().chain(brokers) {
         let (code, why) = reassign(cluster, "t", asked);
         assert!(code == ErrorCode::INVALID_REPLICA_ASSIGNMENT && !why.is_empty(), "{code:?} {why}");
     }
-    let too_many = reassign(cluster, "t", Goal::Replicas(4).for_partition(0));
+    let too_many = reassign(cluster, "t", MoveGoal::Replicas(4).for_partition(0));
     assert_eq!(too_many.0, ErrorCode::INVALID_REPLICATION_FACTOR);
     let fixed = request("t", to_brokers(&[0])).with_allow_replication_factor_change(false);
     let code = cluster.call(0, 1, &fixed).responses[0].partitions[0].error_code;
@@ -75,10 +75,13 @@ fn the_plan_empties_group_0_and_is_empty_once_it_is_followed() {
         cluster.catalog().spreading(9, 1).iter().map(|planned| (planned.partition, planned.target)),
     );
     let [(0, target)] = plan[..] else { panic!("{plan:?}") };
-    reassign(cluster, "t", Goal::Group(RaftGroupId(0)).for_partition(0));
+    reassign(cluster, "t", MoveGoal::Group(RaftGroupId(0)).for_partition(0));
     let listed = cluster.call(0, 0, &Listing::Proposed.request()).topics.remove(0).partitions;
-    assert_eq!(Vec::from_iter(listed.iter().map(Listed::of)), [Some(Listed::Stays(Stay::Pinned))]);
-    reassign(cluster, "t", Goal::Unpinned.for_partition(0));
+    assert_eq!(
+        Vec::from_iter(listed.iter().map(ListedMove::of)),
+        [Some(ListedMove::Stays(Stay::Pinned))]
+    );
+    reassign(cluster, "t", MoveGoal::Unpinned.for_partition(0));
     assert_eq!(cluster.catalog().spreading(9, 1).len(), 1);
     relocate(cluster, THIRD, target);
     assert!(cluster.catalog().spreading(9, 1).is_empty());
@@ -101,7 +104,7 @@ fn a_single_node_moves_partitions_to_the_named_shard_and_plans_for_all_of_its_sh
     assert_eq!(reassign(cluster, "t", to_brokers(&[1])).0, ErrorCode::NONE);
     wait_for_end(cluster);
     assert_eq!(replicas(cluster), [1]);
-    reassign(cluster, "t", Goal::Unpinned.for_partition(MOVED.1));
+    reassign(cluster, "t", MoveGoal::Unpinned.for_partition(MOVED.1));
     let plan = cluster.call(0, 0, &Listing::Proposed.request()).topics.remove(0).partitions;
     assert_eq!(
         Vec::from_iter(plan.into_iter().flat_map(|planned| planned.adding_replicas)),

@@ -117,7 +117,7 @@ fn a_copy_that_has_a_marker_of_its_own_is_deleted_if_the_partition_is_reopened()
     cluster.until(5000, |cluster| !is_fenced(cluster));
     cluster.stall_group(0, None);
     wait_for_end(cluster);
-    assert_eq!(listed(cluster, MOVED), Some(Listed::Cancelled(Cancellation::Interrupted)));
+    assert_eq!(listed(cluster, MOVED), Some(ListedMove::Cancelled(Cancellation::Interrupted)));
     assert_eq!((cluster.ends(MOVED), cluster.committed(MOVED)), ((2, 2), vec!["a".into()]));
     relocate(cluster, MOVED, TARGET);
 }
@@ -320,7 +320,7 @@ fn a_coordinator_that_has_not_heard_of_a_move_keeps_two_transactions_apart() {
             Output::SendShard { to: ShardId(1), message: ShardMessage::Applied { .. } }
         )
     });
-    cluster.send(0, 1, &request("t", Goal::Group(target).for_partition(MOVED.1)));
+    cluster.send(0, 1, &request("t", MoveGoal::Group(target).for_partition(MOVED.1)));
     cluster.until(1000, |cluster| cluster.group_of(MOVED) == target);
     producer.send(cluster, MOVED, "after");
     // Only the source hears of the abort. The target would take the next record for an aborted one.

@@ -5,7 +5,7 @@ use kafka_protocol::messages::ProduceRequest;
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
-    CODEC_NONE, CODEC_ZSTD, NewRecord, Producer, build_full_batch,
+    BatchProducer, CODEC_NONE, CODEC_ZSTD, NewRecord, build_full_batch,
 };
 use hutong_protocol::limits::DUPLICATE_READ_MS;
 use hutong_testkit::Cluster;
@@ -24,7 +24,7 @@ fn request(cluster: &Cluster, records: [KeyAndValue<'_>; 2], codec: u8) -> Produ
         let key = key.map(str::as_bytes);
         (NewRecord { key, value: value.map(str::as_bytes), timestamp_delta_ms: 0 }, &[][..])
     });
-    let producer = Producer { id: 7, epoch: 0, base_sequence: 0 };
+    let producer = BatchProducer { id: 7, epoch: 0, base_sequence: 0 };
     let batch = build_full_batch(records, cluster.clocks().wallclock.0, producer, codec);
     produce_batch(T.0, T.1, batch.expect("it compresses"))
 }

@@ -11,7 +11,7 @@ mod gaps;
 use kafka_protocol::messages::ProduceRequest;
 
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_testkit::requests::produce_batch;
 use hutong_testkit::transactions::{Partition, produced};
@@ -45,7 +45,7 @@ impl Client {
     }
 
     fn request(&self, cluster: &Cluster, base_sequence: i32, value: &str) -> ProduceRequest {
-        let producer = Producer { id: self.id, epoch: 0, base_sequence };
+        let producer = BatchProducer { id: self.id, epoch: 0, base_sequence };
         let now = cluster.clocks().wallclock.0;
         let (topic, number) = self.partition;
         produce_batch(topic, number, build_batch(&[(None, value.as_bytes())], now, producer))

@@ -6,7 +6,7 @@ use kafka_protocol::messages::share_fetch_request::ForgottenTopic;
 
 use crate::queues::*;
 use hutong_protocol::kafka::record_batch::{
-    CODEC_ZSTD, NewRecord, Producer as Batcher, build_timed_batch,
+    BatchProducer as Batcher, CODEC_ZSTD, NewRecord, build_timed_batch,
 };
 use hutong_protocol::kafka::share::Flags;
 use hutong_protocol::kafka::share::Verdict::{Accept, Gap, Reject, Release, Renew};

@@ -9,10 +9,10 @@ use hutong_protocol::kafka::job_fields::JobState::{
     BehindKey, Delayed, Dying, Locked, Ready, Unlisted,
 };
 use hutong_protocol::kafka::job_fields::{
-    Fate, JOBS_TAG, JobList, JobLists, JobState, JobsWanted, LETTERS_TAG, LetterTopics, SENT_TAG,
-    SentLetters,
+    JOBS_TAG, JobFate, JobList, JobLists, JobState, JobsWanted, LETTERS_TAG, LetterTopics,
+    SENT_TAG, SentLetters,
 };
-use hutong_protocol::kafka::mirror_fields::Wanted;
+use hutong_protocol::kafka::mirror_fields::WantedQueues;
 use hutong_protocol::kafka::share::Verdict::{Accept, Reject, Release};
 use hutong_protocol::kafka::text;
 use hutong_protocol::model::ids::TopicId;
@@ -31,7 +31,8 @@ fn request(
     from: Option<i64>,
     ranges: u16,
 ) -> DescribeShareGroupOffsetsRequest {
-    let queues = Wanted { group: group.into(), partitions: vec![(TopicId(*topic.as_bytes()), 0)] };
+    let queues =
+        WantedQueues { group: group.into(), partitions: vec![(TopicId(*topic.as_bytes()), 0)] };
     let field = JobsWanted { queues, from, ranges }.encode();
     DescribeShareGroupOffsetsRequest::default().with_unknown_tagged_field(JOBS_TAG, field.into())
 }
@@ -68,7 +69,7 @@ fn a_failing_job_has_its_deliveries_its_next_try_and_the_topic_for_its_letter() 
     };
     assert_eq!((failing, rest.end, list.deliveries_max), (&(2..3), 1000, 5));
     assert!((79_000..=80_001).contains(&(due - list.now)) && until - list.now <= 30_000);
-    assert_eq!((&list.fate, &list.obstacle), (&Fate::Letter(Some("dlq.workers".into())), &None));
+    assert_eq!((&list.fate, &list.obstacle), (&JobFate::Letter(Some("dlq.workers".into())), &None));
     assert!(cluster.catalog().topic(b"dlq.workers").is_none(), "looking makes no topic");
 
     fail_over(cluster);
@@ -154,7 +155,7 @@ fn below_level_6_the_count_of_dead_jobs_is_not_in_the_journal() {
     });
     let cluster = &mut with_group(old, &[]);
     reject(cluster, HERE, 0);
-    assert_eq!((dead(cluster, HERE), list_of(cluster, G, None, 1).fate), (1, Fate::Dropped));
+    assert_eq!((dead(cluster, HERE), list_of(cluster, G, None, 1).fate), (1, JobFate::Dropped));
     cluster.restart_all();
     assert_eq!(dead(cluster, HERE), 0);
 }
@@ -213,8 +214,8 @@ fn a_client_only_learns_of_the_topics_that_it_may_describe() {
         let list = JobLists::decode(&answer.unknown_tagged_fields[&JOBS_TAG]).unwrap().0.remove(0);
         list.map(|list| (list.fate, list.sorting.is_some()))
     };
-    assert_eq!(told("ann"), Ok((Fate::Letter(Some("dlq.workers".into())), true)));
-    assert_eq!(told("bob"), Ok((Fate::Letter(None), false)));
+    assert_eq!(told("ann"), Ok((JobFate::Letter(Some("dlq.workers".into())), true)));
+    assert_eq!(told("bob"), Ok((JobFate::Letter(None), false)));
     assert_eq!(told("cid"), Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     assert_eq!(told("eve"), Err(ErrorCode::GROUP_AUTHORIZATION_FAILED));
 

@@ -19,7 +19,7 @@ use std::ops::Range;
 
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
-    self, NewHeader, NewRecord, Producer, build_full_batch,
+    self, BatchProducer, NewHeader, NewRecord, build_full_batch,
 };
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::kafka::unpack::Unpacked;
@@ -130,7 +130,7 @@ fn try_put(
     let records = records.iter().map(|(value, headers)| {
         (NewRecord { key: Some(b"key"), value: Some(value), timestamp_delta_ms: 0 }, &headers[..])
     });
-    let batch = build_full_batch(records, cluster.clocks().wallclock.0, Producer::NONE, codec);
+    let batch = build_full_batch(records, cluster.clocks().wallclock.0, BatchProducer::NONE, codec);
     let leader = cluster.leader_of(to);
     produced(&cluster.call(leader, 11, &produce_batch(to.0, to.1, batch.unwrap())))
 }

@@ -11,7 +11,7 @@ const ORDERED: (&str, &str) = ("hutong.order", "key");
 fn put_keys(cluster: &mut Cluster, keys: &str) {
     let keys = keys.as_bytes().chunks(1).map(|key| Some(key).filter(|key| key != b"."));
     let records = Vec::from_iter(keys.map(|key| NewRecord { key, ..NewRecord::default() }));
-    let batch = build_timed_batch(&records, now(cluster), Producer::NONE);
+    let batch = build_timed_batch(&records, now(cluster), BatchProducer::NONE);
     let leader = cluster.leader_of(HERE);
     produced(&cluster.call(leader, 11, &produce_batch("t", 0, batch))).unwrap();
 }

@@ -90,7 +90,7 @@ fn the_holes_of_compaction_are_finished_without_a_consumer() {
         let batch = build_timed_batch(
             &Vec::from_iter(records),
             cluster.clocks().wallclock.0,
-            Producer::NONE,
+            BatchProducer::NONE,
         );
         assert_eq!(produced(&cluster.call(0, 11, &produce_batch("t", 0, batch))), Ok(first));
     }

@@ -58,15 +58,15 @@ fn the_wait_of_a_retry_begins_with_the_end_of_its_backoff() {
 
 #[test]
 fn nodes_tell_each_other_all_counts() {
-    use hutong_core::queues::{QueueId, message::Message};
+    use hutong_core::queues::{QueueId, message::QueueMessage};
     let id = QueueId { partition: hutong_protocol::model::ids::PartitionKey(0), subscription: 1 };
     let state = Some(QueueState { lag: 1, lost: 7, ..QueueState::default() });
-    let answer = Message::Answer { request: 1, queues: vec![(id, state); 2] };
+    let answer = QueueMessage::Answer { request: 1, queues: vec![(id, state); 2] };
     let sent = answer.encode();
-    assert_eq!((Message::decode(&sent), sent.len()), (Ok(answer), 247));
+    assert_eq!((QueueMessage::decode(&sent), sent.len()), (Ok(answer), 247));
     let held = Some(QueueState { held: 3, ..QueueState::default() });
-    let answer = Message::Answer { request: 1, queues: vec![(id, state), (id, held)] };
-    assert_eq!(Message::decode(&answer.encode()), Ok(answer));
+    let answer = QueueMessage::Answer { request: 1, queues: vec![(id, state), (id, held)] };
+    assert_eq!(QueueMessage::decode(&answer.encode()), Ok(answer));
 }
 
 /// The partition's log start after the next checks of retention.

@@ -3,9 +3,9 @@
 use kafka_protocol::messages::ProduceRequest;
 
 use crate::moves::relocate;
-use hutong_core::shard::boundary::schemas::{CheckDepth, FieldCheck, RecordChecks, Verdict};
+use hutong_core::shard::boundary::schemas::{CheckDepth, FieldCheck, RecordChecks, SchemaVerdict};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::schemas::{KEY_CHECK, KEY_SUBJECT, REGISTRY_MARK, VALUE_CHECK};
 use hutong_testkit::admin::{On, set};
@@ -26,20 +26,20 @@ fn cluster() -> Cluster {
 }
 
 fn request(value: &str) -> ProduceRequest {
-    produce_request(Producer::NONE, value.as_bytes(), "t", -1)
+    produce_request(BatchProducer::NONE, value.as_bytes(), "t", -1)
 }
 
 fn numbered(base_sequence: i32) -> ProduceRequest {
     let value = base_sequence.to_string();
-    produce_request(Producer { id: 7, epoch: 0, base_sequence }, value.as_bytes(), "t", -1)
+    produce_request(BatchProducer { id: 7, epoch: 0, base_sequence }, value.as_bytes(), "t", -1)
 }
 
-fn mismatch() -> Verdict {
-    Verdict::Mismatch { index: 0, why: "field a is no number".into() }
+fn mismatch() -> SchemaVerdict {
+    SchemaVerdict::Mismatch { index: 0, why: "field a is no number".into() }
 }
 
 #[track_caller]
-fn judge_next(cluster: &mut Cluster, verdict: Verdict) {
+fn judge_next(cluster: &mut Cluster, verdict: SchemaVerdict) {
     let check = cluster.next_schema_check().expect("a check");
     cluster.judge(check, verdict);
 }
@@ -78,13 +78,13 @@ fn a_bad_batch_names_its_record_and_fails_no_other_topic() {
 fn a_connection_waits_for_its_verdict_and_others_do_not() {
     let mut cluster = cluster();
     let first = cluster.send(0, 9, &request("a"));
-    let behind = produce_request(Producer::NONE, b"behind", "plain", -1);
+    let behind = produce_request(BatchProducer::NONE, b"behind", "plain", -1);
     let later = [request("b"), behind].map(|next| cluster.send_on(first.connection, 9, &next));
     let check = cluster.next_schema_check().unwrap();
     assert!(cluster.next_schema_check().is_none());
     assert_eq!(cluster.produce(0, "plain", -1), Outcome::At(0));
-    cluster.judge(check, Verdict::Passed);
-    judge_next(&mut cluster, Verdict::Passed);
+    cluster.judge(check, SchemaVerdict::Passed);
+    judge_next(&mut cluster, SchemaVerdict::Passed);
     let outcomes = [&first, &later[0], &later[1]].map(|call| outcome(&mut cluster, call));
     assert_eq!(outcomes, [Ok(0), Ok(1), Ok(1)]);
     assert_eq!(cluster.written(THIRD), ["a", "b"]);
@@ -94,18 +94,18 @@ fn a_connection_waits_for_its_verdict_and_others_do_not() {
 fn no_batch_overtakes_one_whose_schema_was_unknown() {
     let mut cluster = cluster();
     let plain = cluster.send(0, 9, &request("first"));
-    judge_next(&mut cluster, Verdict::Passed);
+    judge_next(&mut cluster, SchemaVerdict::Passed);
     assert_eq!(outcome(&mut cluster, &plain), Ok(0));
     for (verdict, expected) in
-        [(Verdict::Unknown, [Err(TRY_AGAIN); 2]), (Verdict::Passed, [Ok(1), Ok(2)])]
+        [(SchemaVerdict::Unknown, [Err(TRY_AGAIN); 2]), (SchemaVerdict::Passed, [Ok(1), Ok(2)])]
     {
         let calls = [0, 1].map(|number| cluster.send_on(plain.connection, 9, &numbered(number)));
         judge_next(&mut cluster, verdict);
-        judge_next(&mut cluster, Verdict::Passed);
+        judge_next(&mut cluster, SchemaVerdict::Passed);
         assert_eq!(calls.map(|call| outcome(&mut cluster, &call)), expected);
     }
     let again = cluster.send(0, 9, &numbered(1));
-    judge_next(&mut cluster, Verdict::Passed);
+    judge_next(&mut cluster, SchemaVerdict::Passed);
     assert_eq!(outcome(&mut cluster, &again), Ok(2));
     assert_eq!(cluster.written(THIRD), ["first", "0", "1"]);
 }
@@ -117,7 +117,7 @@ fn a_verdict_only_counts_for_the_settings_that_it_was_given() {
     let check = cluster.next_schema_check().unwrap();
     cluster.set(Some("t"), KEY_CHECK, "content").unwrap();
     cluster.set(Some("t"), KEY_SUBJECT, "keys").unwrap();
-    cluster.judge(check, Verdict::Passed);
+    cluster.judge(check, SchemaVerdict::Passed);
     let check = cluster.next_schema_check().expect("it is checked again");
     let key = FieldCheck { subject: "keys".into(), depth: CheckDepth::Content };
     assert_eq!(check.batches[0].checks.key, Some(key));
@@ -134,12 +134,12 @@ fn a_batch_that_has_passed_must_still_follow_the_other_rules() {
     let mut cluster = cluster();
     cluster.set(Some("t"), "cleanup.policy", "compact").unwrap();
     let keyless = cluster.send(0, 9, &request("a"));
-    judge_next(&mut cluster, Verdict::Passed);
+    judge_next(&mut cluster, SchemaVerdict::Passed);
     assert_eq!(outcome(&mut cluster, &keyless), Err(ErrorCode::INVALID_RECORD));
     let homeless = cluster.send(0, 9, &request("b"));
     let check = cluster.next_schema_check().unwrap();
     cluster.delete_topic(0, "t");
-    cluster.judge(check, Verdict::Passed);
+    cluster.judge(check, SchemaVerdict::Passed);
     assert_eq!(outcome(&mut cluster, &homeless), Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
 }
 
@@ -152,7 +152,7 @@ fn a_batch_follows_its_partition_to_another_group() {
     let call = cluster.send(0, 9, &moving);
     let check = cluster.next_schema_check().unwrap();
     relocate(&mut cluster, FAR, RaftGroupId(1));
-    cluster.judge(check, Verdict::Passed);
+    cluster.judge(check, SchemaVerdict::Passed);
     assert_eq!(outcome(&mut cluster, &call), Ok(0));
     assert_eq!(cluster.written(FAR), ["a"]);
 }
@@ -166,7 +166,7 @@ fn a_batch_whose_producer_has_given_up_is_never_written() {
     cluster.hang_up(gone.connection);
     cluster.pass_until(500, |_| false);
     assert_eq!(produced(&late.take(&mut cluster).expect("its deadline")), Err(TRY_AGAIN));
-    checks.into_iter().for_each(|check| cluster.judge(check, Verdict::Passed));
+    checks.into_iter().for_each(|check| cluster.judge(check, SchemaVerdict::Passed));
     cluster.run_ms(20);
     assert!(cluster.written(THIRD).is_empty());
 }
@@ -178,7 +178,7 @@ fn without_acks_a_good_batch_outlives_its_connection_and_a_bad_one_ends_it() {
     let check = cluster.next_schema_check().unwrap();
     cluster.hang_up(good.connection);
     cluster.run_ms(5);
-    cluster.judge(check, Verdict::Passed);
+    cluster.judge(check, SchemaVerdict::Passed);
     let bad = cluster.send(0, 9, &request("bad").with_acks(0));
     cluster.send_on(bad.connection, 9, &request("behind").with_acks(0));
     judge_next(&mut cluster, mismatch());
@@ -195,7 +195,7 @@ fn the_batches_that_wait_are_bounded() {
         let calls = [(); 3].map(|()| cluster.send(0, 9, &large));
         assert_eq!(outcome(&mut cluster, &calls[2]), Err(TRY_AGAIN));
         for (call, offset) in calls[..2].iter().zip(2 * round..) {
-            judge_next(&mut cluster, Verdict::Passed);
+            judge_next(&mut cluster, SchemaVerdict::Passed);
             assert_eq!(outcome(&mut cluster, call), Ok(offset));
         }
     }
@@ -208,7 +208,7 @@ fn a_transaction_has_its_batch_unless_it_has_ended_meanwhile() {
         producer.try_add(cluster, &[NEAR, FAR]).unwrap();
         let kept = producer.begin_send(cluster, FAR, &[record("kept")]);
         cluster.run_ms(100);
-        judge_next(cluster, Verdict::Passed);
+        judge_next(cluster, SchemaVerdict::Passed);
         assert_eq!(outcome(cluster, &kept), Ok(0));
         assert!(cluster.committed(FAR).is_empty());
         let late = producer.begin_send(cluster, NEAR, &[record("late")]);
@@ -216,7 +216,7 @@ fn a_transaction_has_its_batch_unless_it_has_ended_meanwhile() {
         let check = cluster.next_schema_check().unwrap();
         producer.commit(cluster);
         cluster.run_ms(100);
-        cluster.judge(check, Verdict::Passed);
+        cluster.judge(check, SchemaVerdict::Passed);
         assert!(outcome(cluster, &late).is_err());
         assert_eq!(cluster.committed(FAR), ["kept"]);
         assert!(cluster.written(NEAR).is_empty());
@@ -229,7 +229,7 @@ fn a_fenced_producer_hears_that_after_its_check() {
     cluster.set(Some("t"), VALUE_CHECK, "id").unwrap();
     let [old, _] = [(); 2].map(|()| Transactor::start(cluster, Protocol::V2));
     let call = old.begin_send(cluster, FAR, &[record("fenced")]);
-    judge_next(cluster, Verdict::Passed);
+    judge_next(cluster, SchemaVerdict::Passed);
     assert_eq!(outcome(cluster, &call), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
 }
 
@@ -249,7 +249,7 @@ fn the_mark_of_the_registry_keeps_nobody_from_another_topic() {
     let call = cluster.send(0, 9, &request("a"));
     let check = cluster.next_schema_check().unwrap();
     assert_eq!(check.batches[0].checks, RecordChecks::default());
-    cluster.judge(check, Verdict::Passed);
+    cluster.judge(check, SchemaVerdict::Passed);
     assert_eq!(outcome(&mut cluster, &call), Ok(0));
     cluster.delete_topic(0, "t");
 }

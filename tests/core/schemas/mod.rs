@@ -11,7 +11,7 @@ mod log;
 mod protection;
 
 use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, RegistryTopic};
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, shard_of_group};
 use hutong_testkit::Cluster;
 
@@ -51,7 +51,7 @@ fn topic(cluster: &mut Cluster, node: usize) -> RegistryTopic {
 
 /// A request to append one record, whose value is also its key.
 fn appending(topic: RegistryTopic, end: i64, value: &[u8]) -> LogRequest {
-    let batch = build_batch(&[(Some(value), value)], 0, Producer::NONE).into();
+    let batch = build_batch(&[(Some(value), value)], 0, BatchProducer::NONE).into();
     LogRequest::Append { topic: topic.id, end, batch }
 }
 

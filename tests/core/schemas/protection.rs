@@ -4,9 +4,9 @@ use kafka_protocol::protocol::Request;
 
 use super::{append, insist, topic};
 use hutong_core::metadata::Catalog;
-use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, Writer};
+use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, SchemasWriter};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_protocol::kafka::rights_fields::{self, Granted};
 use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::ids::CATALOG_GROUP;
@@ -28,7 +28,7 @@ fn code_of<R: Request<Response: Errors>>(node: &mut Node, request: &R) -> ErrorC
     ErrorCode(errors(&node.ask_as("root", request)).first().copied().unwrap_or(0))
 }
 
-fn produce_to(node: &mut Node, topic: &str, producer: Producer) -> ErrorCode {
+fn produce_to(node: &mut Node, topic: &str, producer: BatchProducer) -> ErrorCode {
     let batch = build_batch(&[(Some(b"key"), b"value")], START_MS, producer);
     code_of(node, &produce_batch(topic, 0, batch))
 }
@@ -38,7 +38,7 @@ fn clients_can_neither_change_nor_delete_the_topic_until_it_is_given_up() {
     let mut node = Node::start();
     append(&mut node.cluster, 0, 0, "a");
     let codes = [
-        produce_to(&mut node, SCHEMAS_TOPIC, Producer::NONE),
+        produce_to(&mut node, SCHEMAS_TOPIC, BatchProducer::NONE),
         code_of(&mut node, &delete_before(SCHEMAS_TOPIC, 0, 1)),
     ];
     assert_eq!(codes, [ErrorCode::POLICY_VIOLATION; 2]);
@@ -68,9 +68,9 @@ fn clients_can_neither_change_nor_delete_the_topic_until_it_is_given_up() {
 fn an_adopted_topic_takes_the_registry_behind_the_producers_that_it_had() {
     let mut node = Node::start();
     node.must(&create_topic(SCHEMAS_TOPIC, 1, 1, &[]));
-    let producer = |base_sequence| Producer { id: 7, epoch: 0, base_sequence };
+    let producer = |base_sequence| BatchProducer { id: 7, epoch: 0, base_sequence };
     assert_eq!(produce_to(&mut node, SCHEMAS_TOPIC, producer(0)), ErrorCode::NONE);
-    assert_eq!(topic(&mut node.cluster, 0).writer, Writer::Clients);
+    assert_eq!(topic(&mut node.cluster, 0).writer, SchemasWriter::Clients);
     assert_eq!(code_of(&mut node, &set(OWN, MARKED.0, MARKED.1)), ErrorCode::INVALID_CONFIG);
     node.must(&set(OWN, COMPACT.0, COMPACT.1));
     node.must(&set(OWN, MARKED.0, MARKED.1));
@@ -84,7 +84,7 @@ fn a_copy_of_a_registry_becomes_one_with_its_promotion() {
     let two = create_topic(SCHEMAS_TOPIC, 2, 1, &[COMPACT, MARKED]);
     assert_eq!(code_of(&mut node, &two), ErrorCode::INVALID_CONFIG);
     node.must(&create_topic(SCHEMAS_TOPIC, 1, 1, &[COMPACT, MARKED, (MIRROR_SOURCE, "there")]));
-    assert_eq!(topic(&mut node.cluster, 0).writer, Writer::Mirror);
+    assert_eq!(topic(&mut node.cluster, 0).writer, SchemasWriter::Mirror);
     assert!(matches!(append(&mut node.cluster, 0, 0, "early"), LogAnswer::Refused(_)));
     node.must(&set(OWN, MIRROR_SOURCE, ""));
     assert!(topic(&mut node.cluster, 0).was_promoted);

@@ -50,7 +50,7 @@ use hutong_core::shard::Endpoints;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{self, Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{self, BatchProducer, build_batch};
 use hutong_protocol::model::ids::{ConnectionId, RaftGroupId, WriteFor, WriteId};
 use hutong_testkit::node::PLAINTEXT;
 use hutong_testkit::requests::{
@@ -199,7 +199,7 @@ impl Rig {
     fn produce(&mut self, client: u64, value: impl Fn(&str) -> Option<i64>) {
         let payload = vec![b'v'; value("bytes").unwrap_or(10) as usize];
         let records = vec![(None, payload.as_slice()); value("records").unwrap_or(1) as usize];
-        let producer = Producer {
+        let producer = BatchProducer {
             id: value("pid").unwrap_or(-1),
             epoch: if value("pid").is_some() { 0 } else { -1 },
             base_sequence: value("seq").unwrap_or(-1) as i32,

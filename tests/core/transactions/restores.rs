@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::InitProducerIdRequest;
 
-use hutong_core::shard::peers::wire::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::LayoutChange;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::NodeId;
@@ -141,7 +141,7 @@ fn a_catalog_that_is_behind_gives_out_no_producer_id_and_no_partition_key_twice(
         let (catalog, readers) = (copy_beside(cluster, THIRD), cluster.id_beside(FAR, "readers"));
         // No catalog has given out the second one.
         for id in [1 << 53, i64::MAX] {
-            let producer = record_batch::Producer { id, epoch: 0, base_sequence: 0 };
+            let producer = record_batch::BatchProducer { id, epoch: 0, base_sequence: 0 };
             let (node, mut request) =
                 (cluster.leader_of(FAR), produce_request(producer, b"a", "t", -1));
             request.topic_data[0].partition_data[0].index = FAR.1;
@@ -205,7 +205,7 @@ fn the_fence_lasts_through_a_restart_a_second_restore_and_a_move_to_a_new_node()
     cluster.elect();
     cluster.restart_all();
     assert_eq!(cluster.written(FAR), ["a", COMMIT]);
-    let add = Change::Add { node: NodeId(1), host: "1".into(), port: 9092 };
+    let add = LayoutChange::Add { node: NodeId(1), host: "1".into(), port: 9092 };
     assert_eq!(cluster.change(0, add), Ok(()));
     cluster.join(1);
     cluster.until(30_000, |cluster| cluster.groups_of(1) == 3);

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::wire::admin_call::Change;
-use hutong_protocol::kafka::admin_fields::{Cause, Certainty, LOSSES_TAG, Loss};
+use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_protocol::kafka::admin_fields::{Certainty, LOSSES_TAG, Loss, LossCause};
 use hutong_protocol::kafka::record_batch::{self, NewRecord, build_full_batch};
 use hutong_protocol::kafka::share::Verdict;
 use hutong_testkit::admin::{ALTER_CONFIGS, On, allow, replace, set};
@@ -59,8 +59,12 @@ fn put(cluster: &mut Cluster, count: usize, days_old: i64) {
     for _ in 0..count {
         let record = NewRecord { key: Some(b"k"), value: Some(&[7; 100]), timestamp_delta_ms: 0 };
         let at = cluster.clocks().wallclock.0 - days_old * DAY_MS;
-        let batch =
-            build_full_batch([(record, &[][..])].into_iter(), at, record_batch::Producer::NONE, 0);
+        let batch = build_full_batch(
+            [(record, &[][..])].into_iter(),
+            at,
+            record_batch::BatchProducer::NONE,
+            0,
+        );
         let leader = cluster.leader_of(HERE);
         produced(&cluster.call(leader, 11, &produce_batch("t", 0, batch.unwrap()))).unwrap();
     }
@@ -77,7 +81,8 @@ fn start(cluster: &mut Cluster) -> i64 {
 #[track_caller]
 fn assert_deletes(cluster: &mut Cluster, changes: &[Setting<'_>], count: u64) {
     let (before, topic) = (start(cluster), Some("t".to_owned()));
-    let loss = Loss { topic, cause: Cause::Retention, records: count, certainty: Certainty::Exact };
+    let loss =
+        Loss { topic, cause: LossCause::Retention, records: count, certainty: Certainty::Exact };
     for node in 0..cluster.node_count() {
         let told = losses(cluster, node, changes);
         assert_eq!(told, Vec::from_iter((count > 0).then(|| loss.clone())), "node {node}");
@@ -214,10 +219,10 @@ fn compaction_and_the_gaps_that_it_leaves_make_the_count_a_bound() {
         told
     };
     let compact = (TOPIC, "cleanup.policy", "compact");
-    assert_eq!(told(&[compact]), Some((Cause::Compaction, 5, Certainty::AtMost)));
+    assert_eq!(told(&[compact]), Some((LossCause::Compaction, 5, Certainty::AtMost)));
     assert_eq!(told(&[(TOPIC, "retention.ms", TWO_DAYS)]), None);
     assert_eq!(told(&[(TOPIC, "min.compaction.lag.ms", TWO_DAYS)]), None);
-    let Some((Cause::Retention, 3.., Certainty::AtMost)) =
+    let Some((LossCause::Retention, 3.., Certainty::AtMost)) =
         told(&[(TOPIC, "cleanup.policy", UNSET)])
     else {
         panic!("retention begins when compaction ends")
@@ -229,7 +234,7 @@ fn a_topic_in_the_trash_counts_if_it_would_be_purged_or_lose_records() {
     let (cluster, hold) = (&mut Layout::OneGroup.start(), "hutong.retention.hold");
     let told = |cluster: &mut Cluster, name, value| {
         let loss = losses(cluster, 0, &[(On::Cluster, name, value)]).pop();
-        loss.inspect(|loss| assert_eq!(loss.cause, Cause::InTrash)).map(|loss| loss.records)
+        loss.inspect(|loss| assert_eq!(loss.cause, LossCause::InTrash)).map(|loss| loss.records)
     };
     put(cluster, 3, 0);
     cluster.delete_topic(0, "t");
@@ -248,7 +253,7 @@ fn a_topic_in_the_trash_counts_if_it_would_be_purged_or_lose_records() {
 #[test]
 fn a_partition_without_a_leader_is_no_sign_that_nothing_is_lost() {
     let cluster = &mut Cluster::start(3);
-    cluster.change(0, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");
+    cluster.change(0, LayoutChange::AddGroups { count: 3, copies: 1 }).expect("they are added");
     assert_eq!(errors(&cluster.call(0, 7, &create_topic("t", 1, 1, &[]))), [0; 0]);
     cluster.run_ms(2000);
     let holder = cluster.leader_of(HERE);

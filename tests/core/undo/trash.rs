@@ -19,7 +19,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 use uuid::Uuid;
 
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_protocol::kafka::trash_fields::{Deletion, Replaced, Restore, Trash};
 use hutong_protocol::model::ids::TopicId;
 use hutong_testkit::Cluster;
@@ -95,7 +95,7 @@ fn put_as(
     cluster: &mut Cluster,
     to: Partition,
     value: &str,
-    by: Producer,
+    by: BatchProducer,
 ) -> Result<i64, ErrorCode> {
     let batch = build_batch(&[(None, value.as_bytes())], cluster.clocks().wallclock.0, by);
     let leader = cluster.leader_of(to);
@@ -105,6 +105,6 @@ fn put_as(
 #[track_caller]
 fn put(cluster: &mut Cluster, to: Partition, values: &[&str]) {
     for value in values {
-        put_as(cluster, to, value, Producer::NONE).expect("it is taken");
+        put_as(cluster, to, value, BatchProducer::NONE).expect("it is taken");
     }
 }

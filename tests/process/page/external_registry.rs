@@ -11,7 +11,7 @@ use super::browser::column;
 use super::start;
 use crate::raw::{batch_of, now_ms};
 use crate::web_server::WebServer;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 
 fn registry(head: &[String]) -> Result<String, u16> {
     if !head.iter().any(|line| line.ends_with(": Basic a2V5OmEvYg==")) {
@@ -68,7 +68,7 @@ fn records_are_decoded_and_searched_and_the_others_say_why_not() {
         (b"text", "plain"),
     ];
     for (offset, (field, expected)) in cases.into_iter().enumerate() {
-        let batch = build_batch(&[(Some(field), field)], now_ms(), Producer::NONE);
+        let batch = build_batch(&[(Some(field), field)], now_ms(), BatchProducer::NONE);
         assert_eq!(client.produce("t", 0, batch).0, 0);
         let record = browser.get(&format!("record?topic=t&partition=0&offset={offset}"));
         for name in ["key", "value"] {
@@ -85,7 +85,7 @@ fn records_are_decoded_and_searched_and_the_others_say_why_not() {
     assert_eq!(requests.load(Ordering::Relaxed), 1);
 
     drop(server);
-    let batch = build_batch(&[(None, b"\0\0\0\0\x06")], now_ms(), Producer::NONE);
+    let batch = build_batch(&[(None, b"\0\0\0\0\x06")], now_ms(), BatchProducer::NONE);
     assert_eq!(client.produce("t", 0, batch).0, 0);
     let value =
         |at| told(&browser.get(&format!("record?topic=t&partition=0&offset={at}"))["value"]);
@@ -160,7 +160,7 @@ fn valid_avro_is_decoded_and_numbers_cost_few_requests() {
 
     let keys = Vec::from_iter((1..=200i64).map(|id| (id << 32).to_be_bytes()));
     let records = Vec::from_iter(keys.iter().map(|key| (Some(&key[..]), &b"hay"[..])));
-    assert_eq!(client.produce("t", 1, build_batch(&records, now_ms(), Producer::NONE)).0, 0);
+    assert_eq!(client.produce("t", 1, build_batch(&records, now_ms(), BatchProducer::NONE)).0, 0);
     for (query, most) in [("value=6e", 0), ("key=6e6e", 3), ("", 3)] {
         requests.store(0, Ordering::Relaxed);
         browser.get(&format!("records?topic=t&limit=200&ranges=[[1,0,200]]&{query}"));

@@ -22,7 +22,7 @@ use crate::raw::{RawClient, join, now_ms, one_record};
 use crate::scrape::exchange;
 use crate::waiting::{PATIENCE, wait_until};
 use browser::{Browser, column, hutong};
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 
 const PAGE: [&str; 2] = ["--page", "127.0.0.1:0"];
 
@@ -40,7 +40,8 @@ fn records_are_found_though_the_advertised_address_leads_nowhere() {
     let began = now_ms();
     for number in 0..10 {
         let key = [0xff, number % 3, b'.'];
-        let batch = build_batch(&[(Some(&key), b"v")], began + i64::from(number), Producer::NONE);
+        let batch =
+            build_batch(&[(Some(&key), b"v")], began + i64::from(number), BatchProducer::NONE);
         assert_eq!(client.produce("t", 0, batch).0, 0);
     }
     assert_eq!(client.produce("t", 1, one_record(10_000_000)).0, 0);

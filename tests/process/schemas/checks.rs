@@ -18,7 +18,7 @@ use crate::scrape::{METRICS, Scrape};
 use crate::waiting::{LONG_PATIENCE, PATIENCE, wait_for, wait_until};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
-    CODEC_NONE, CODEC_ZSTD, NewHeader, NewRecord, Producer, build_full_batch,
+    BatchProducer, CODEC_NONE, CODEC_ZSTD, NewHeader, NewRecord, build_full_batch,
 };
 
 const CONTENT: (&str, &str) = ("hutong.schema.value", "content");
@@ -34,7 +34,8 @@ fn framed(id: u32, content: &[u8]) -> Vec<u8> {
 
 fn batch(values: &[Option<&[u8]>], headers: &[NewHeader], codec: u8) -> Vec<u8> {
     let record = |value| (NewRecord { value, ..NewRecord::default() }, headers);
-    build_full_batch(values.iter().copied().map(record), now_ms(), Producer::NONE, codec).unwrap()
+    build_full_batch(values.iter().copied().map(record), now_ms(), BatchProducer::NONE, codec)
+        .unwrap()
 }
 
 /// Sends a batch. Returns its offset, or the index of the record that is blamed, with the reason.

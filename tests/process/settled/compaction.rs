@@ -10,10 +10,10 @@ use crate::full_disk::SmallDisk;
 use crate::program::ask;
 use crate::raw::{KAFKA_STORAGE_ERROR, RawClient, now_ms};
 use crate::waiting::wait_until;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 
 pub fn put(client: &mut RawClient, key: &str, value: &[u8]) -> i16 {
-    let batch = build_batch(&[(Some(key.as_bytes()), value)], now_ms(), Producer::NONE);
+    let batch = build_batch(&[(Some(key.as_bytes()), value)], now_ms(), BatchProducer::NONE);
     client.produce("state", 0, batch).0
 }
 

@@ -10,7 +10,7 @@ use crate::broker::{Broker, Scratch};
 use crate::program::{ask, hutong};
 use crate::raw::{PRODUCE, now_ms, produce};
 use crate::waiting::wait_until;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 
 const SECRET: u8 = 0xA7;
 /// They fill two segments, and most of a third.
@@ -36,7 +36,8 @@ fn a_value_is_erased_in_place_and_a_later_backup_is_whole_without_it() {
     // An open file keeps its inode, and tells whether it still has a name.
     let first = fs::File::open(segment(0)).unwrap();
     for offset in 0..RECORDS {
-        let batch = |value| build_batch(&[(Some(&b"key"[..]), value)], now_ms(), Producer::NONE);
+        let batch =
+            |value| build_batch(&[(Some(&b"key"[..]), value)], now_ms(), BatchProducer::NONE);
         let mut request = produce("state", 0, -1, batch(&[SECRET; 9000][..]));
         request.topic_data.extend(produce("plain", 0, -1, batch(&[1; 512 << 10])).topic_data);
         let answer = client.call(PRODUCE, &request);

@@ -13,7 +13,7 @@ use super::PATIENCE;
 use crate::raw::{self, FETCH, PRODUCE, RawClient, now_ms};
 use crate::waiting::{wait_for, wait_until};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
+use hutong_protocol::kafka::record_batch::{self, BatchProducer, NewRecord, build_timed_batch};
 
 /// The records of a batch.
 pub const PER_BATCH: i64 = 50;
@@ -145,7 +145,7 @@ impl Stream {
             value: value.as_deref(),
             timestamp_delta_ms,
         });
-        let producer = Producer { id: 4711, epoch: 0, base_sequence: base as i32 };
+        let producer = BatchProducer { id: 4711, epoch: 0, base_sequence: base as i32 };
         build_timed_batch(&records.collect::<Vec<_>>(), self.began_ms + base, producer)
     }
 

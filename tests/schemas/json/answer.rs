@@ -4,7 +4,7 @@ use std::error::Error;
 use std::io;
 
 use hutong_schema::Policy;
-use hutong_schema::json::Schema;
+use hutong_schema::json::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -18,7 +18,8 @@ struct Case {
 fn main() -> Result<(), Box<dyn Error>> {
     for line in io::stdin().lines() {
         let Case { schemas: [left, right], values } = serde_json::from_str(&line?)?;
-        let (left, right) = (Schema::parse(left.get(), &[])?, Schema::parse(right.get(), &[])?);
+        let (left, right) =
+            (JsonSchema::parse(left.get(), &[])?, JsonSchema::parse(right.get(), &[])?);
         let verdicts = [(&left, &right), (&right, &left)].map(|(schema, other)| {
             let rules = |is_lenient| {
                 let differences = schema.can_read(other, Policy { is_lenient });

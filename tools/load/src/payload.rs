@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use anyhow::{Context, bail};
 use hutong_client::records::now_ms;
 use hutong_protocol::kafka::partitioner::partition_of_key;
-use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, NewRecord, build_full_batch};
 
 /// How much memory all batches together may take.
 const POOL_BYTES_MAX: usize = 32 << 20;
@@ -161,7 +161,7 @@ impl Values {
         let records = records.iter().map(|(key, value)| {
             (NewRecord { key: key.as_deref(), value: Some(value), timestamp_delta_ms: 0 }, &[][..])
         });
-        build_full_batch(records, self.now_ms, Producer::NONE, shape.codec as u8)
+        build_full_batch(records, self.now_ms, BatchProducer::NONE, shape.codec as u8)
             .expect("writing to memory doesn't fail")
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use hutong_protocol::duplex::{Frame, FrameError, Kind, Serial, SerialError};
+use hutong_protocol::duplex::{Frame, FrameError, FrameKind, Serial, SerialError};
 
 /// Zhang's question, which begins a meeting.
 pub const EATEN: &str = "吃了没，您吶?";
@@ -101,7 +101,7 @@ pub struct Spoken {
     /// Who said it.
     pub who: Who,
     /// Whether it was a request or an answer.
-    pub kind: Kind,
+    pub kind: FrameKind,
     /// The request's number.
     pub serial: Serial,
     /// The sentence itself.
@@ -111,8 +111,8 @@ pub struct Spoken {
 impl fmt::Display for Spoken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = match self.kind {
-            Kind::Request => "asks",
-            Kind::Answer => "answers",
+            FrameKind::Request => "asks",
+            FrameKind::Answer => "answers",
         };
         write!(f, "{:5} {verb:7} #{}  {}", self.who, self.serial, self.sentence)
     }
@@ -123,7 +123,7 @@ impl fmt::Display for Spoken {
 pub(crate) struct Transcript(pub Option<Vec<Spoken>>);
 
 impl Transcript {
-    pub fn note(&mut self, who: Who, kind: Kind, serial: Serial, sentence: &'static str) {
+    pub fn note(&mut self, who: Who, kind: FrameKind, serial: Serial, sentence: &'static str) {
         if let Some(transcript) = &mut self.0 {
             transcript.push(Spoken { who, kind, serial, sentence });
         }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use hutong_protocol::duplex::{Frame, Incoming, Kind, Outstanding, put};
+use hutong_protocol::duplex::{Frame, FrameKind, Incoming, Outstanding, put};
 
 use crate::dialogue::{
     A_STROLL, COME_BY, EATEN, FAREWELL, JUST_NOW, RESPECTS, Side, Transcript, WHERE_TO, Who, Wrong,
@@ -80,7 +80,7 @@ impl Li {
     fn hear_hello(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<(), Wrong> {
         let plan = Plan::decode(frame.payload)?;
         let agreed = self.agree(plan);
-        put(out, Kind::Answer, frame.serial, &encode_answer(&agreed));
+        put(out, FrameKind::Answer, frame.serial, &encode_answer(&agreed));
         self.done = agreed.is_err();
         self.refused = agreed.err();
         self.asked = Outstanding::new(2 * plan.in_flight);
@@ -104,7 +104,7 @@ impl Side for Li {
             if !self.asked.is_empty() {
                 return Err(Wrong::LeavesEarly(self.asked.len()));
             }
-            put(out, Kind::Answer, frame.serial, FAREWELL.as_bytes());
+            put(out, FrameKind::Answer, frame.serial, FAREWELL.as_bytes());
             self.elapsed = self.clock.elapsed();
             self.done = true;
             return Ok(());
@@ -113,14 +113,14 @@ impl Side for Li {
         let under_way = || Wrong::TooMany(plan.in_flight);
         let where_to = self.asked.ask(Asked::WhereTo).ok_or_else(under_way)?;
         let come_by = self.asked.ask(Asked::ComeBy).ok_or_else(under_way)?;
-        put(out, Kind::Answer, frame.serial, JUST_NOW.as_bytes());
-        put(out, Kind::Request, where_to, WHERE_TO.as_bytes());
-        put(out, Kind::Request, come_by, COME_BY.as_bytes());
+        put(out, FrameKind::Answer, frame.serial, JUST_NOW.as_bytes());
+        put(out, FrameKind::Request, where_to, WHERE_TO.as_bytes());
+        put(out, FrameKind::Request, come_by, COME_BY.as_bytes());
         self.begun += 1;
-        self.transcript.note(Who::Zhang, Kind::Request, frame.serial, EATEN);
-        self.transcript.note(Who::Li, Kind::Answer, frame.serial, JUST_NOW);
-        self.transcript.note(Who::Li, Kind::Request, where_to, WHERE_TO);
-        self.transcript.note(Who::Li, Kind::Request, come_by, COME_BY);
+        self.transcript.note(Who::Zhang, FrameKind::Request, frame.serial, EATEN);
+        self.transcript.note(Who::Li, FrameKind::Answer, frame.serial, JUST_NOW);
+        self.transcript.note(Who::Li, FrameKind::Request, where_to, WHERE_TO);
+        self.transcript.note(Who::Li, FrameKind::Request, come_by, COME_BY);
         Ok(())
     }
 
@@ -131,7 +131,7 @@ impl Side for Li {
         };
         check(frame.payload, due)?;
         self.answers += 1;
-        self.transcript.note(Who::Zhang, Kind::Answer, frame.serial, due);
+        self.transcript.note(Who::Zhang, FrameKind::Answer, frame.serial, due);
         Ok(())
     }
 

@@ -20,7 +20,7 @@ use thiserror::Error;
 
 use crate::dialogue::{Side, Who, Wrong};
 use crate::executor::Socket;
-use hutong_protocol::duplex::{Frames, HEAD_BYTES, Kind};
+use hutong_protocol::duplex::{FrameKind, Frames, HEAD_BYTES};
 
 /// The longest payload. No sentence and no reason for a refusal is longer.
 pub const PAYLOAD_BYTES_MAX: usize = 256;
@@ -184,8 +184,8 @@ impl<T: Socket> Line<T> {
             && let Some(frame) = frames.cut()?
         {
             match frame.kind {
-                Kind::Request => side.hear_question(frame, &mut self.out)?,
-                Kind::Answer => side.hear_answer(frame)?,
+                FrameKind::Request => side.hear_question(frame, &mut self.out)?,
+                FrameKind::Answer => side.hear_answer(frame)?,
             }
         }
         // The beginning of an incomplete frame moves to the front. Behind it, there is room for the
@@ -236,7 +236,7 @@ mod tests {
 
         fn speak(&mut self, out: &mut Vec<u8>) {
             for serial in self.said..self.frames {
-                put(out, Kind::Request, Serial::new(serial), &[7; PAYLOAD_BYTES_MAX]);
+                put(out, FrameKind::Request, Serial::new(serial), &[7; PAYLOAD_BYTES_MAX]);
             }
             self.said = self.frames;
         }

@@ -14,7 +14,7 @@ use hutong_meet::lane::{self, Account, Manner};
 use hutong_meet::li::TRANSCRIPT_MEETS_MAX;
 use hutong_meet::report;
 use hutong_node::config::allowed_cpus;
-use hutong_node::os::executor::{Refusal, try_io_uring};
+use hutong_node::os::executor::{UringRefusal, try_io_uring};
 
 const MEETS_DEFAULT: u64 = 100_000;
 const IN_FLIGHT_DEFAULT: u32 = 8192;
@@ -103,7 +103,7 @@ fn run(cli: &Cli) -> anyhow::Result<()> {
     let cpus = cpus(&cli.pin, if alone { 1 } else { 2 })?;
     // Where a ring can be made but not used, glommio would panic.
     if cli.executor != Executor::Hutong
-        && let Err(Refusal { cause, cure, .. }) = try_io_uring()
+        && let Err(UringRefusal { cause, cure, .. }) = try_io_uring()
     {
         anyhow::bail!("glommio needs io_uring, but {cause}: use --executor hutong, or {cure}");
     }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use hutong_protocol::duplex::{Frame, Incoming, Kind, Outstanding, Serial, put};
+use hutong_protocol::duplex::{Frame, FrameKind, Incoming, Outstanding, Serial, put};
 
 use crate::dialogue::{
     A_STROLL, COME_BY, EATEN, FAREWELL, JUST_NOW, RESPECTS, Side, Transcript, WHERE_TO, Who, Wrong,
@@ -74,7 +74,7 @@ impl Zhang {
 
     fn ask(&mut self, what: Asked, words: &[u8], out: &mut Vec<u8>) -> Serial {
         let serial = self.asked.ask(what).expect("he looks for room before he asks");
-        put(out, Kind::Request, serial, words);
+        put(out, FrameKind::Request, serial, words);
         serial
     }
 }
@@ -99,7 +99,7 @@ impl Side for Zhang {
                 // one.
                 while self.begun < end && !self.asked.is_full() && out.len() < SPEAK_BYTES {
                     let serial = self.ask(Asked::Eaten, EATEN.as_bytes(), out);
-                    self.transcript.note(Who::Zhang, Kind::Request, serial, EATEN);
+                    self.transcript.note(Who::Zhang, FrameKind::Request, serial, EATEN);
                     self.begun += 1;
                 }
             }
@@ -111,7 +111,7 @@ impl Side for Zhang {
         match self.asked.answered(frame.serial)? {
             Asked::Eaten => {
                 check(frame.payload, JUST_NOW)?;
-                self.transcript.note(Who::Li, Kind::Answer, frame.serial, JUST_NOW);
+                self.transcript.note(Who::Li, FrameKind::Answer, frame.serial, JUST_NOW);
                 self.answers += 1;
             }
             Asked::Hello => {
@@ -140,9 +140,9 @@ impl Side for Zhang {
             return Err(Wrong::TooEarly(question));
         }
         self.questions += 1;
-        put(out, Kind::Answer, frame.serial, answer.as_bytes());
-        self.transcript.note(Who::Li, Kind::Request, frame.serial, question);
-        self.transcript.note(Who::Zhang, Kind::Answer, frame.serial, answer);
+        put(out, FrameKind::Answer, frame.serial, answer.as_bytes());
+        self.transcript.note(Who::Li, FrameKind::Request, frame.serial, question);
+        self.transcript.note(Who::Zhang, FrameKind::Answer, frame.serial, answer);
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::cluster::START_MS;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 
 /// A text in the type that a request needs.
 pub fn text<T: From<StrBytes>>(text: &str) -> T {
@@ -18,7 +18,7 @@ pub fn each<T>(topics: &[&str], part: impl Fn(TopicName) -> T) -> Vec<T> {
 
 /// One record of this size for each topic.
 pub fn produce(topics: &[&str], bytes: usize) -> ProduceRequest {
-    let mut request = produce_request(Producer::NONE, &vec![b'x'; bytes], "", -1);
+    let mut request = produce_request(BatchProducer::NONE, &vec![b'x'; bytes], "", -1);
     let topic = request.topic_data.remove(0);
     request
         .with_timeout_ms(1000)
@@ -26,7 +26,12 @@ pub fn produce(topics: &[&str], bytes: usize) -> ProduceRequest {
 }
 
 /// One record with this value.
-pub fn produce_request(producer: Producer, value: &[u8], topic: &str, acks: i16) -> ProduceRequest {
+pub fn produce_request(
+    producer: BatchProducer,
+    value: &[u8],
+    topic: &str,
+    acks: i16,
+) -> ProduceRequest {
     produce_batch(topic, 0, build_batch(&[(None, value)], START_MS, producer)).with_acks(acks)
 }
 

@@ -22,7 +22,7 @@ pub struct Rights {
 
 /// One change of users or ACLs in a run of `hutong apply`.
 #[derive(Debug)]
-pub enum Change {
+pub enum RightsChange {
     DeleteUser(String),
     /// Turns the enforcement of ACLs on if it is off, and off if it is on.
     SwitchAcls,
@@ -34,7 +34,7 @@ pub enum Change {
 }
 
 /// The changes that lead from the rights `before` to the rights `after`, in a safe order.
-pub fn between(before: &Rights, after: &Rights) -> Vec<Change> {
+pub fn between(before: &Rights, after: &Rights) -> Vec<RightsChange> {
     let added = after.acls.difference(&before.acls).cloned();
     let removed = before.acls.difference(&after.acls).cloned();
     // Too many ACLs for one request are split over several. Denials are added first and removed
@@ -46,22 +46,22 @@ pub fn between(before: &Rights, after: &Rights) -> Vec<Change> {
     let removed = [removed_grants, removed_denials].concat();
 
     let mut changes = Vec::new();
-    changes.extend(before.users.difference(&after.users).cloned().map(Change::DeleteUser));
+    changes.extend(before.users.difference(&after.users).cloned().map(RightsChange::DeleteUser));
     if before.is_on && !after.is_on {
-        changes.push(Change::SwitchAcls);
+        changes.push(RightsChange::SwitchAcls);
     }
     if !added.is_empty() {
-        changes.push(Change::Add(added));
+        changes.push(RightsChange::Add(added));
     }
     if before.is_open != after.is_open {
-        changes.push(Change::SwitchOpenness);
+        changes.push(RightsChange::SwitchOpenness);
     }
     if !removed.is_empty() {
-        changes.push(Change::Remove(removed));
+        changes.push(RightsChange::Remove(removed));
     }
     if !before.is_on && after.is_on {
-        changes.push(Change::SwitchAcls);
+        changes.push(RightsChange::SwitchAcls);
     }
-    changes.extend(after.users.difference(&before.users).cloned().map(Change::CreateUser));
+    changes.extend(after.users.difference(&before.users).cloned().map(RightsChange::CreateUser));
     changes
 }

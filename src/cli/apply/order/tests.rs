@@ -4,9 +4,9 @@
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::rights::{self, Change, Rights};
+use super::rights::{self, Rights, RightsChange};
 use super::settings::{self, AllSettings};
-use crate::cli::apply::file::Settings;
+use crate::cli::apply::file::DeclaredSettings;
 use hutong_core::metadata::{
     BrokerConfig, ConfigChange, ForAllTopics, TopicConfig, default_of_all,
 };
@@ -33,11 +33,11 @@ const OF_TOPICS: [(&str, &[&str]); 11] = [
 
 fn some_of(
     choices: Vec<(&'static str, &'static [&'static str])>,
-) -> impl Strategy<Value = Settings> {
+) -> impl Strategy<Value = DeclaredSettings> {
     let each = choices.into_iter().map(|(key, values)| {
         prop::option::of(select(values).prop_map(move |value| (key.to_owned(), value.to_owned())))
     });
-    Vec::from_iter(each).prop_map(|chosen| Settings(chosen.into_iter().flatten().collect()))
+    Vec::from_iter(each).prop_map(|chosen| DeclaredSettings(chosen.into_iter().flatten().collect()))
 }
 
 fn any_settings() -> impl Strategy<Value = AllSettings> {
@@ -46,22 +46,23 @@ fn any_settings() -> impl Strategy<Value = AllSettings> {
     let cluster = some_of(defaults.chain([("hutong.retention.hold", BOOLEANS)]).collect());
     (cluster, some_of(OF_TOPICS.into()), some_of(OF_TOPICS.into())).prop_map(
         |(cluster, first, second)| {
-            let topics = [("a", first), ("b", second), ("not in the file", Settings::default())];
+            let topics =
+                [("a", first), ("b", second), ("not in the file", DeclaredSettings::default())];
             AllSettings { cluster, topics: topics.map(|(name, own)| (name.into(), own)).into() }
         },
     )
 }
 
 /// For each way in which a topic deletes records, the age or size up to which the topic keeps them.
-fn kept(state: &AllSettings, started: &Settings, topic: &str) -> [i64; 8] {
-    let changes = |settings: &Settings| {
+fn kept(state: &AllSettings, started: &DeclaredSettings, topic: &str) -> [i64; 8] {
+    let changes = |settings: &DeclaredSettings| {
         Vec::from_iter(
             settings.0.clone().into_iter().map(|(key, value)| (key, ConfigChange::Set(value))),
         )
     };
     let level = FeatureLevel::NEWEST;
     let in_effect =
-        Settings(started.0.clone().into_iter().chain(state.cluster.0.clone()).collect());
+        DeclaredSettings(started.0.clone().into_iter().chain(state.cluster.0.clone()).collect());
     let cluster = BrokerConfig::default().changed(&changes(&in_effect), true, level).unwrap();
     let all = ForAllTopics { level, defaults: &cluster.topic_defaults };
     let topic = TopicConfig::default().changed(&changes(&state.topics[topic]), true, all).unwrap();
@@ -146,12 +147,12 @@ proptest! {
         let mut state = before.clone();
         for change in rights::between(&before, &after) {
             match change {
-                Change::DeleteUser(name) => _ = state.users.remove(&name),
-                Change::SwitchAcls => state.is_on ^= true,
-                Change::Add(acls) => state.acls.extend(acls),
-                Change::SwitchOpenness => state.is_open ^= true,
-                Change::Remove(acls) => state.acls.retain(|acl| !acls.contains(acl)),
-                Change::CreateUser(name) => _ = state.users.insert(name),
+                RightsChange::DeleteUser(name) => _ = state.users.remove(&name),
+                RightsChange::SwitchAcls => state.is_on ^= true,
+                RightsChange::Add(acls) => state.acls.extend(acls),
+                RightsChange::SwitchOpenness => state.is_open ^= true,
+                RightsChange::Remove(acls) => state.acls.retain(|acl| !acls.contains(acl)),
+                RightsChange::CreateUser(name) => _ = state.users.insert(name),
             }
             for (user, topic) in [("a", "x"), ("a", "xy"), ("a", "z"), ("b", "xy"), ("b", "xyz")] {
                 let states = [&before, &state, &after];

@@ -26,7 +26,7 @@ const OUTAGE_UNTIL_END: Duration = Duration::from_secs(600);
 
 /// A record that the worker holds, from its fetch until the broker has stored its acknowledgement.
 /// When records are only printed, one job has all records that a fetch got from a partition.
-pub struct Job {
+pub struct HeldJob {
     pub partition: i32,
     pub lease: Lease,
     pub fetched: Instant,
@@ -39,7 +39,7 @@ pub struct Job {
     pub unread: Option<u64>,
 }
 
-impl Job {
+impl HeldJob {
     /// Whether the lock on the job's record must be renewed now. The first renewal on a new
     /// connection is due at once. It takes over the record locks that the worker held over a lost
     /// connection, and tells the broker to keep them if the new connection is lost too.
@@ -73,7 +73,7 @@ struct PendingJob {
     records: Acquired,
     lease: Lease,
 }
-pub struct State {
+pub struct BoardState {
     /// The id of the worker's topic. `None` until the group has assigned the topic.
     pub topic: Option<TopicId>,
     /// The id of the last topic that the cluster has reported as deleted, unless it is back.
@@ -83,7 +83,7 @@ pub struct State {
     /// Whether the partitions that the group has never read should begin at their first records.
     pub from_start: bool,
     pub brokers: BTreeMap<i32, Broker>,
-    pub jobs: BTreeMap<u64, Job>,
+    pub jobs: BTreeMap<u64, HeldJob>,
     /// The fetched jobs that wait for a thread to run them, oldest first.
     pending: VecDeque<PendingJob>,
     idle_runners: usize,
@@ -107,8 +107,8 @@ pub struct State {
     pub is_over: bool,
 }
 
-impl State {
-    pub fn running(&self) -> impl Iterator<Item = &Job> {
+impl BoardState {
+    pub fn running(&self) -> impl Iterator<Item = &HeldJob> {
         self.jobs.values().filter(|job| !job.is_done)
     }
 
@@ -152,9 +152,9 @@ impl State {
         self.deleted_topic.take_if(|deleted| *deleted == id);
     }
 
-    fn take_job(&mut self) -> Option<Work> {
+    fn take_job(&mut self) -> Option<RunnableJob> {
         let PendingJob { id, records, lease } = self.pending.pop_front()?;
-        Some(Work { id, records, lease, takes_last_runner: self.idle_runners == 0 })
+        Some(RunnableJob { id, records, lease, takes_last_runner: self.idle_runners == 0 })
     }
 
     fn end_jobs(&mut self) {
@@ -189,13 +189,13 @@ impl State {
 
 /// The shared state of a worker's threads, with the condition variables on which they wait.
 pub struct Board {
-    state: Mutex<State>,
+    state: Mutex<BoardState>,
     changed: Condvar,
     has_job: Condvar,
 }
 
 /// A job as it is handed to the thread that runs it.
-pub struct Work {
+pub struct RunnableJob {
     pub id: u64,
     pub records: Acquired,
     pub lease: Lease,
@@ -206,7 +206,7 @@ pub struct Work {
 
 impl Board {
     pub fn new(args: &ConsumeArgs) -> Board {
-        let state = State {
+        let state = BoardState {
             topic: None,
             deleted_topic: None,
             former_topics: Vec::new(),
@@ -230,12 +230,12 @@ impl Board {
         Board { state: Mutex::new(state), changed: Condvar::new(), has_job: Condvar::new() }
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, State> {
+    pub fn lock(&self) -> MutexGuard<'_, BoardState> {
         self.state.lock().expect("nothing panics")
     }
 
     /// Changes the worker's shared state, and wakes the threads that talk to the brokers.
-    pub fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    pub fn change<T>(&self, change: impl FnOnce(&mut BoardState) -> T) -> T {
         let result = change(&mut self.lock());
         self.wake();
         result
@@ -246,14 +246,14 @@ impl Board {
     }
 
     /// Releases the state's lock until the state changes, or for a few milliseconds.
-    pub fn wait<'a>(&self, state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+    pub fn wait<'a>(&self, state: MutexGuard<'a, BoardState>) -> MutexGuard<'a, BoardState> {
         let (state, _) = self.changed.wait_timeout(state, TICK).expect("nothing panics");
         state
     }
 
     /// Adds a job for fetched records. `lock` is how long they are locked, and `sent` is when the
     /// fetch was sent.
-    pub fn add(&self, state: &mut State, records: Acquired, lock: Duration, sent: Instant) {
+    pub fn add(&self, state: &mut BoardState, records: Acquired, lock: Duration, sent: Instant) {
         let partition = records.partition;
         let to_send = records.all(Verdict::Renew);
         // A partition's new leader may deliver a record again whose job still runs in this worker.
@@ -266,25 +266,32 @@ impl Board {
         let lease = Lease::new(lock);
         let fetched = Instant::now();
         state.pending.push_back(PendingJob { id, records, lease: lease.clone() });
-        let job =
-            Job { partition, lease, fetched, renewed: sent, to_send, is_done: false, unread: None };
+        let job = HeldJob {
+            partition,
+            lease,
+            fetched,
+            renewed: sent,
+            to_send,
+            is_done: false,
+            unread: None,
+        };
         state.jobs.insert(id, job);
         self.has_job.notify_one();
     }
 
     /// Waits for a job to run. `None` when the worker ends.
-    pub fn next_job(&self) -> Option<Work> {
+    pub fn next_job(&self) -> Option<RunnableJob> {
         let mut state = self.lock();
         state.idle_runners += 1;
-        let has_none = |state: &mut State| state.pending.is_empty() && !state.is_over;
+        let has_none = |state: &mut BoardState| state.pending.is_empty() && !state.is_over;
         let mut state = self.has_job.wait_while(state, has_none).expect("nothing panics");
         state.idle_runners -= 1;
         state.take_job()
     }
 
     /// Waits for a job to run, but no longer than `time`.
-    pub fn next_job_within(&self, time: Duration) -> Option<Work> {
-        let has_none = |state: &mut State| state.pending.is_empty();
+    pub fn next_job_within(&self, time: Duration) -> Option<RunnableJob> {
+        let has_none = |state: &mut BoardState| state.pending.is_empty();
         let waited = self.has_job.wait_timeout_while(self.lock(), time, has_none);
         waited.expect("nothing panics").0.take_job()
     }

@@ -17,7 +17,7 @@ use super::guard::Guard;
 use super::lease::{LOST, Lease, TIMED_OUT};
 use super::post::url::PASSWORD_VARIABLE;
 use super::process_tree::{MARK_VARIABLE, ProcessTree, new_mark};
-use super::task::{Ending, Outcome, Task};
+use super::task::{Ending, JobOutcome, Task};
 use hutong_client::records::retry::TICK;
 
 /// The exit code with which a command rejects its record: `EX_DATAERR` of `sysexits.h`.
@@ -40,7 +40,7 @@ impl Exec<'_> {
     /// Fails if the shell can't run the command at all, since going on would turn every record into
     /// a dead letter. Also fails if the guard process is gone, without which a command could
     /// outlive its record's lock.
-    pub fn run(&self, task: &Task, lease: &Lease) -> Result<Outcome> {
+    pub fn run(&self, task: &Task, lease: &Lease) -> Result<JobOutcome> {
         let mut command = Command::new("sh");
         command.args(["-c", self.line]).stdin(Stdio::piped()).env_remove(PASSWORD_VARIABLE);
         for (name, value) in &task.fields {
@@ -96,7 +96,7 @@ impl Exec<'_> {
         input: Vec<u8>,
         lease: &Lease,
         extend: impl Fn() -> Result<()>,
-    ) -> Result<Outcome> {
+    ) -> Result<JobOutcome> {
         let mut stdin = child.stdin.take().expect("it is a pipe");
         // The input is written on a thread of its own. A command need not read its input, so the
         // write may fail, or block for ever.
@@ -130,8 +130,8 @@ impl Exec<'_> {
             thread::sleep(TICK);
         }
         let ending = match status.code() {
-            _ if is_late => return Ok(Outcome::new(Ending::Failed, TIMED_OUT)),
-            None if lease.is_lost() => return Ok(Outcome::new(Ending::Abandoned, LOST)),
+            _ if is_late => return Ok(JobOutcome::new(Ending::Failed, TIMED_OUT)),
+            None if lease.is_lost() => return Ok(JobOutcome::new(Ending::Abandoned, LOST)),
             Some(0) => Ending::Accepted,
             Some(WRONG_DATA) => Ending::Rejected,
             Some(code) if NOT_RUN.contains(&code) => bail!(
@@ -139,6 +139,6 @@ impl Exec<'_> {
             ),
             _ => Ending::Failed,
         };
-        Ok(Outcome::new(ending, status.to_string()))
+        Ok(JobOutcome::new(ending, status.to_string()))
     }
 }

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
 
-use super::board::{Board, Broker, Job, State};
+use super::board::{Board, BoardState, Broker, HeldJob};
 use crate::cli::limits::CONSOLE_FETCH_BYTES;
 use hutong_client::cluster::Dialer;
-use hutong_client::queue::session::{Acknowledgement, Session};
+use hutong_client::queue::session::{Acknowledgement, ShareSession};
 use hutong_client::records::retry::{TICK, is_final};
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::model::ids::TopicId;
@@ -46,7 +46,7 @@ impl LedPartitions {
         (self.topic, self.numbers.clone())
     }
 
-    fn are_open_in(&self, session: &Session) -> bool {
+    fn are_open_in(&self, session: &ShareSession) -> bool {
         session.is_open_for(&self.for_session())
     }
 }
@@ -75,7 +75,7 @@ enum ReportKind {
 }
 
 #[derive(Clone, Copy)]
-pub struct Link<'a> {
+pub struct BrokerLink<'a> {
     pub board: &'a Board,
     pub broker: i32,
     pub group: &'a str,
@@ -84,7 +84,7 @@ pub struct Link<'a> {
     pub slots: Option<u64>,
 }
 
-impl Link<'_> {
+impl BrokerLink<'_> {
     /// Renews record locks, acknowledges finished jobs and fetches new ones at one broker, until
     /// the worker ends.
     pub fn run(self) {
@@ -105,11 +105,14 @@ impl Link<'_> {
         }
     }
 
-    fn own<'s>(&self, state: &'s mut State) -> &'s mut Broker {
+    fn own<'s>(&self, state: &'s mut BoardState) -> &'s mut Broker {
         state.brokers.entry(self.broker).or_default()
     }
 
-    fn wait_for_work(&self, session: Option<&Session>) -> Option<(Arc<Dialer>, LedPartitions)> {
+    fn wait_for_work(
+        &self,
+        session: Option<&ShareSession>,
+    ) -> Option<(Arc<Dialer>, LedPartitions)> {
         let mut state = self.board.lock();
         self.own(&mut state).is_waiting = true;
         while !state.is_over {
@@ -119,7 +122,7 @@ impl Link<'_> {
             {
                 let partitions = LedPartitions { topic, numbers: own.partitions.clone() };
                 let is_first = session.is_some_and(|session| !session.has_renewed);
-                let is_due = |job: &Job| job.is_done || job.needs_renewal(is_first);
+                let is_due = |job: &HeldJob| job.is_done || job.needs_renewal(is_first);
                 if !session.is_some_and(|session| partitions.are_open_in(session))
                     || jobs_in(&state, &partitions).any(|(_, job)| is_due(job))
                     || self.room(&state) > 0
@@ -133,10 +136,15 @@ impl Link<'_> {
         None
     }
 
-    fn turn(&self, kept: &mut Option<Session>, dialer: &Dialer, led: &LedPartitions) -> Result<()> {
+    fn turn(
+        &self,
+        kept: &mut Option<ShareSession>,
+        dialer: &Dialer,
+        led: &LedPartitions,
+    ) -> Result<()> {
         let session = match kept {
             Some(session) => session,
-            None => kept.insert(Session::new(dialer.open()?, self.group, self.member)),
+            None => kept.insert(ShareSession::new(dialer.open()?, self.group, self.member)),
         };
         // An error in one partition must not hold up the others, so the first error is only
         // returned at the end.
@@ -160,7 +168,12 @@ impl Link<'_> {
 
     /// The final acknowledgements of all finished jobs, or the lock renewals of all running jobs if
     /// any renewal is due.
-    fn reports(&self, session: &Session, led: &LedPartitions, kind: ReportKind) -> Vec<Report> {
+    fn reports(
+        &self,
+        session: &ShareSession,
+        led: &LedPartitions,
+        kind: ReportKind,
+    ) -> Vec<Report> {
         let state = self.board.lock();
         let renews = jobs_in(&state, led).any(|(_, job)| job.needs_renewal(!session.has_renewed));
         let due = jobs_in(&state, led).filter(|(_, job)| match kind {
@@ -170,7 +183,7 @@ impl Link<'_> {
         due.map(|(id, job)| Report { job: *id, acknowledgements: job.to_send.clone() }).collect()
     }
 
-    fn report(&self, session: &mut Session, reports: &[Report]) -> Result<()> {
+    fn report(&self, session: &mut ShareSession, reports: &[Report]) -> Result<()> {
         let mut all =
             Vec::from_iter(reports.iter().flat_map(|report| &report.acknowledgements).copied());
         all.sort_unstable_by_key(|range| (range.partition, range.first_offset));
@@ -221,7 +234,7 @@ impl Link<'_> {
     /// How many records this broker may be asked for now. The worker never locks a record that it
     /// can't start at once, since another worker could process it meanwhile. So the brokers take
     /// turns at supplying the jobs that `--jobs` still allows.
-    fn room(&self, state: &State) -> u64 {
+    fn room(&self, state: &BoardState) -> u64 {
         let own = &state.brokers[&self.broker];
         let is_idle = is_idle(state);
         let is_due = |broker: &Broker| {
@@ -279,7 +292,7 @@ impl Link<'_> {
 
     fn fetch(
         &self,
-        session: &mut Session,
+        session: &mut ShareSession,
         led: &LedPartitions,
         most: u64,
         wait: Duration,
@@ -318,8 +331,11 @@ impl Link<'_> {
     }
 }
 
-fn jobs_in<'s>(state: &'s State, led: &LedPartitions) -> impl Iterator<Item = (&'s u64, &'s Job)> {
-    let is_own = |job: &Job| {
+fn jobs_in<'s>(
+    state: &'s BoardState,
+    led: &LedPartitions,
+) -> impl Iterator<Item = (&'s u64, &'s HeldJob)> {
+    let is_own = |job: &HeldJob| {
         state.topic == Some(led.topic) && led.numbers.binary_search(&job.partition).is_ok()
     };
     state.jobs.iter().filter(move |(_, job)| is_own(job))
@@ -327,7 +343,7 @@ fn jobs_in<'s>(state: &'s State, led: &LedPartitions) -> impl Iterator<Item = (&
 
 /// Whether no broker has records to deliver. Only then may a fetch wait for records, since the jobs
 /// that it has reserved can't be fetched from another broker meanwhile.
-fn is_idle(state: &State) -> bool {
+fn is_idle(state: &BoardState) -> bool {
     state.leaders().all(|broker| broker.empty_fetches > 0 || broker.is_failing)
 }
 

@@ -37,8 +37,8 @@ use anyhow::{Context, Error, Result};
 
 use super::ConsumeArgs;
 use super::pipe::check_reader;
-use super::printer::Printer;
-use super::topics::Topics;
+use super::printer::RecordPrinter;
+use super::topics::ConsumedTopics;
 use crate::cli::complain;
 use crate::cli::output::{StdoutClosed, plural};
 use crate::cli::position::Position;
@@ -46,9 +46,9 @@ use board::Board;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::ClientError;
 use hutong_client::queue::describe::{Queues, queues, sum};
-use hutong_client::queue::member::Member;
+use hutong_client::queue::member::QueueConsumer;
 use hutong_client::records::retry::{Interrupted, RetryTimeout, TICK, is_final};
-use link::Link;
+use link::BrokerLink;
 use policy::Policy;
 use post::url::Url;
 use printing::Printing;
@@ -63,12 +63,12 @@ const LAST_VERDICTS: Duration = Duration::from_secs(5);
 /// How often the group's settings are read again.
 const POLICY_INTERVAL: Duration = Duration::from_secs(10);
 
-struct Worker<'a> {
+struct QueueWorker<'a> {
     args: &'a ConsumeArgs,
     board: &'a Board,
     cluster: Cluster,
     retry_timeout: RetryTimeout,
-    member: Member<'a>,
+    member: QueueConsumer<'a>,
     /// How many times in a row all brokers had answered a fetch without records, when the worker
     /// last checked whether it is finished.
     empty_rounds: u64,
@@ -82,11 +82,11 @@ pub fn run(
     args: &ConsumeArgs,
     group: &str,
     endpoint: Option<&Url>,
-    printer: Printer,
+    printer: RecordPrinter,
     mut cluster: Cluster,
     retry_timeout: RetryTimeout,
 ) -> Result<()> {
-    let (mut topics, _) = Topics::wait_for(args, &mut cluster, &retry_timeout)?;
+    let (mut topics, _) = ConsumedTopics::wait_for(args, &mut cluster, &retry_timeout)?;
     let (_, leaders) = topics.found.pop_first().expect("it has waited for one");
     let begun = start::begin(args, group, &mut cluster, &leaders, &retry_timeout);
     begun.map_err(|error| match error.downcast_ref() {
@@ -108,17 +108,17 @@ pub fn run(
         true => (Some(Runner::new(args, endpoint, printer, board)?), None),
         false => (None, Some(printer)),
     };
-    let pipe = printer.as_ref().and_then(Printer::pipe);
+    let pipe = printer.as_ref().and_then(RecordPrinter::pipe);
     let post = runner.as_ref().and_then(|runner| runner.post.as_ref());
     if let Some(post) = post {
         post.wait_for_port(&retry_timeout)?;
     }
     board.lock().from_start = args.from == Position::BEGINNING;
-    let member = Member::new(group, name)?;
+    let member = QueueConsumer::new(group, name)?;
     let routing_client = retry_timeout.retry(|| cluster.another())?;
     let id = &member.id.clone();
     let slots = args.runs_jobs().then_some(args.jobs);
-    let mut worker = Worker {
+    let mut worker = QueueWorker {
         args,
         board,
         cluster,
@@ -129,7 +129,7 @@ pub fn run(
         policy_read: Instant::now(),
     };
     thread::scope(|scope| {
-        let link = move |broker| Link { board, broker, group, member: id, slots };
+        let link = move |broker| BrokerLink { board, broker, group, member: id, slots };
         let start_link = move |broker| spawn(scope, board, move || link(broker).run());
         spawn(scope, board, move || routes::follow(board, routing_client, name, start_link));
         if let Some(runner) = &runner {
@@ -170,7 +170,7 @@ fn tell_refusal(why: Option<String>) {
     }
 }
 
-impl Worker<'_> {
+impl QueueWorker<'_> {
     fn work(&mut self, runner: Option<&Runner<'_>>) -> Result<()> {
         let mut records_left = self.board.lock().records_left;
         loop {

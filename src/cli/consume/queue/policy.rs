@@ -18,27 +18,27 @@ const USUAL_LIMIT: u32 = 5;
 #[derive(Clone, Default)]
 pub struct Policy {
     /// `None` if the broker doesn't reveal the group's settings to this login.
-    settings: Option<Settings>,
+    settings: Option<QueueSettings>,
     /// `None` if the cluster isn't Hutong.
     level: Option<FeatureLevel>,
 }
 
 #[derive(Clone)]
-struct Settings {
+struct QueueSettings {
     limit: u32,
     letter_topic: Option<String>,
 }
 
 impl Policy {
     pub fn ask(cluster: &mut Cluster, group: &str, topic: &str) -> Result<Policy> {
-        Ok(Policy { settings: Settings::ask(cluster, group, topic)?, level: level(cluster)? })
+        Ok(Policy { settings: QueueSettings::ask(cluster, group, topic)?, level: level(cluster)? })
     }
 
     /// Asks again, but not for settings that the broker has refused. What can't be read stays as it
     /// is.
     pub fn refresh(&mut self, cluster: &mut Cluster, group: &str, topic: &str) {
         if self.settings.is_some()
-            && let Ok(Some(settings)) = Settings::ask(cluster, group, topic)
+            && let Ok(Some(settings)) = QueueSettings::ask(cluster, group, topic)
         {
             self.settings = Some(settings);
         }
@@ -68,7 +68,7 @@ impl Policy {
                 "share group {group} may drop failed jobs, which the worker can't check without \
                  DESCRIBE_CONFIGS on the group: {cure}"
             )),
-            Some(Settings { limit, letter_topic: None }) => Some(format!(
+            Some(QueueSettings { limit, letter_topic: None }) => Some(format!(
                 "share group {group} drops a job that is rejected or fails in delivery {limit}: \
                  {cure}"
             )),
@@ -83,7 +83,7 @@ impl Policy {
             return String::new();
         }
         let rest = match &self.settings {
-            Some(Settings { letter_topic: Some(topic), .. }) => {
+            Some(QueueSettings { letter_topic: Some(topic), .. }) => {
                 format!(", with a dead letter in {topic}")
             }
             None if !is_rejected => format!(" unless the group has a higher {LIMIT}"),
@@ -96,8 +96,8 @@ impl Policy {
     }
 }
 
-impl Settings {
-    fn ask(cluster: &mut Cluster, group: &str, topic: &str) -> Result<Option<Settings>> {
+impl QueueSettings {
+    fn ask(cluster: &mut Cluster, group: &str, topic: &str) -> Result<Option<QueueSettings>> {
         let Some((_, Ok(settings))) = describe(cluster, &[Of::Group(group)])?.pop() else {
             return Ok(None);
         };
@@ -107,7 +107,7 @@ impl Settings {
         let limit = value(LIMIT).and_then(|limit| limit.parse().ok()).unwrap_or(USUAL_LIMIT);
         // The broker writes no dead letter into the topic from which the failed record came.
         let letter_topic = value(LETTER_TOPIC).filter(|name| !name.is_empty() && *name != topic);
-        Ok(Some(Settings { limit, letter_topic: letter_topic.map(str::to_owned) }))
+        Ok(Some(QueueSettings { limit, letter_topic: letter_topic.map(str::to_owned) }))
     }
 }
 
@@ -136,7 +136,7 @@ mod tests {
             (Some(5), Some("'hutong cluster upgrade'"), "given up and dropped"),
             (Some(6), None, "given up, and kept as a dead letter"),
         ] {
-            let known = Some(Settings { limit: 5, letter_topic: None });
+            let known = Some(QueueSettings { limit: 5, letter_topic: None });
             let policy = |settings| Policy { settings, level: level.map(FeatureLevel) };
             assert!(policy(known.clone()).fate(last, false).ends_with(fate));
             for settings in [known, None] {

@@ -8,10 +8,10 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use super::board::{Board, Work};
+use super::board::{Board, RunnableJob};
 use crate::cli::consume::decode::Undecoded;
 use crate::cli::consume::pipe::{Pipe, Piped, READER_GRACE, pause_since};
-use crate::cli::consume::printer::Printer;
+use crate::cli::consume::printer::RecordPrinter;
 use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 use crate::cli::output::StdoutClosed;
 use hutong_client::queue::session::Acknowledgement;
@@ -19,7 +19,7 @@ use hutong_protocol::kafka::share::Verdict;
 
 /// A job whose records were written to the pipe.
 struct PipedJob {
-    work: Work,
+    work: RunnableJob,
     records: Vec<Piped>,
     /// The verdicts for the case that the reader gets all of `records`. `None` if printing failed.
     verdicts: Option<Vec<Acknowledgement>>,
@@ -37,7 +37,7 @@ pub struct Printing<'a> {
 
 impl<'a> Printing<'a> {
     /// Prints jobs until the worker ends.
-    pub fn run(board: &'a Board, topic: &'a str, mut printer: Printer) {
+    pub fn run(board: &'a Board, topic: &'a str, mut printer: RecordPrinter) {
         let (unread, stopping_since) = Default::default();
         let mut printing = Printing { board, topic, pipe: printer.pipe(), unread, stopping_since };
         let mut printed_at = Instant::now();
@@ -60,7 +60,7 @@ impl<'a> Printing<'a> {
         is_stopping && self.stopping_since.get_or_init(Instant::now).elapsed() >= READER_GRACE
     }
 
-    fn take(&mut self, work: Work, printer: &mut Printer) {
+    fn take(&mut self, work: RunnableJob, printer: &mut RecordPrinter) {
         let left = printer.records_left();
         let verdicts = self.print(&work, printer).map_err(|why| self.board.lock().fail(why)).ok();
         let count = left - printer.records_left();
@@ -76,8 +76,8 @@ impl<'a> Printing<'a> {
 
     fn print(
         &self,
-        Work { records, lease, .. }: &Work,
-        printer: &mut Printer,
+        RunnableJob { records, lease, .. }: &RunnableJob,
+        printer: &mut RecordPrinter,
     ) -> Result<Vec<Acknowledgement>> {
         let mut has_given_up = self.pipe.is_some() && self.gives_up();
         let verdicts = records.judge(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record, _| {
@@ -120,7 +120,7 @@ impl<'a> Printing<'a> {
 impl PipedJob {
     /// Accepts the records within the first `read` bytes of the output, and releases the others.
     fn finish(self, board: &Board, read: u64) {
-        let Work { id, records, .. } = &self.work;
+        let RunnableJob { id, records, .. } = &self.work;
         let count = self.records.partition_point(|record| record.end <= read);
         let last_read = self.records[..count].last().map(|record| record.offset);
         let verdicts = self.verdicts.filter(|_| count == self.records.len()).or_else(|| {

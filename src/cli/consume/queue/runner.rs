@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
 
-use super::board::{Board, Work};
+use super::board::{Board, RunnableJob};
 use super::breaker::{Delivery, FAILED_JOBS_MAX, RecordId, Turn};
 use super::exec::Exec;
 use super::guard::Guard;
 use super::lease::{LOST, Lease};
 use super::post::url::Url;
 use super::post::{Post, request};
-use super::task::{Ending, Outcome, Task};
+use super::task::{Ending, JobOutcome, Task};
 use crate::cli::complain;
 use crate::cli::consume::ConsumeArgs;
-use crate::cli::consume::printer::Printer;
+use crate::cli::consume::printer::RecordPrinter;
 use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 use hutong_client::records::Record;
 use hutong_protocol::kafka::share::Verdict;
@@ -41,7 +41,7 @@ pub struct Runner<'a> {
     args: &'a ConsumeArgs,
     topic: &'a str,
     /// Formats records. The printer's lock also lets only one batch be decompressed at a time.
-    printer: Mutex<Printer>,
+    printer: Mutex<RecordPrinter>,
     exec: Option<Exec<'a>>,
     pub post: Option<Post<'a>>,
     /// When the log has last said that jobs wait.
@@ -52,7 +52,7 @@ impl<'a> Runner<'a> {
     pub fn new(
         args: &'a ConsumeArgs,
         endpoint: Option<&'a Url>,
-        printer: Printer,
+        printer: RecordPrinter,
         board: &'a Board,
     ) -> Result<Runner<'a>> {
         let timeout = args.job_timeout.unwrap_or(Duration::MAX);
@@ -95,7 +95,7 @@ impl<'a> Runner<'a> {
         self.exec.iter().try_for_each(|exec| exec.guard.check())
     }
 
-    fn run_job(&self, Work { id, records, lease, .. }: &Work) -> Result<()> {
+    fn run_job(&self, RunnableJob { id, records, lease, .. }: &RunnableJob) -> Result<()> {
         let mut printer = self.printer.lock().expect("nothing panics");
         let partition = records.partition;
         let left = printer.records_left();
@@ -133,7 +133,7 @@ impl<'a> Runner<'a> {
     /// Tries a job until its record is to be accepted, released or rejected. Returns that verdict,
     /// and its reason for the log.
     fn run_tries(&self, id: u64, task: &Task, lease: &Lease) -> (Verdict, String) {
-        let mut last: Option<Outcome> = None;
+        let mut last: Option<JobOutcome> = None;
         loop {
             if lease.is_lost() {
                 return (Verdict::Release, LOST.into());
@@ -166,7 +166,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    fn try_once(&self, task: &Task, lease: &Lease) -> Outcome {
+    fn try_once(&self, task: &Task, lease: &Lease) -> JobOutcome {
         let outcome = match (&self.exec, &self.post) {
             (Some(exec), _) => exec.run(task, lease),
             (_, Some(post)) => Ok(post.run(task, lease)),
@@ -174,13 +174,13 @@ impl<'a> Runner<'a> {
         };
         outcome.unwrap_or_else(|error| {
             self.board.lock().fail(error);
-            Outcome::new(Ending::Abandoned, "the command wasn't run to its end")
+            JobOutcome::new(Ending::Abandoned, "the command wasn't run to its end")
         })
     }
 
     /// Reports a try's outcome to the circuit breaker, and logs a line if the breaker opens or
     /// closes.
-    fn note(&self, id: u64, outcome: &Outcome) {
+    fn note(&self, id: u64, outcome: &JobOutcome) {
         let mut was_open = false;
         let is_open = self.board.change(|state| {
             was_open = state.breaker.is_open();
@@ -214,7 +214,7 @@ impl<'a> Runner<'a> {
 
     fn task(
         &self,
-        printer: &mut Printer,
+        printer: &mut RecordPrinter,
         partition: i32,
         record: &Record<'_>,
         delivery: i16,

@@ -10,7 +10,7 @@ use hutong_client::cluster::{Cluster, topic};
 use hutong_client::connection::code_of;
 use hutong_client::group::settings::settings;
 use hutong_client::queue::describe::{offer_starts, queues};
-use hutong_client::records::leaders::Leaders;
+use hutong_client::records::leaders::PartitionLeaders;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::release::FeatureLevel;
@@ -23,7 +23,7 @@ pub fn begin(
     args: &ConsumeArgs,
     group: &str,
     cluster: &mut Cluster,
-    leaders: &Leaders,
+    leaders: &PartitionLeaders,
     retry_timeout: &RetryTimeout,
 ) -> Result<()> {
     ensure!(
@@ -39,7 +39,7 @@ fn place(
     args: &ConsumeArgs,
     group: &str,
     cluster: &mut Cluster,
-    leaders: &Leaders,
+    leaders: &PartitionLeaders,
 ) -> Result<bool> {
     let name = &args.topics[0];
     let is_read = |cluster: &mut Cluster| {

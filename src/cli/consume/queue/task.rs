@@ -49,7 +49,7 @@ impl Ending {
     }
 }
 
-pub struct Outcome {
+pub struct JobOutcome {
     pub ending: Ending,
     /// Why the try has ended in this way, in words for the log.
     pub why: String,
@@ -57,8 +57,8 @@ pub struct Outcome {
     pub retry_after: Option<Duration>,
 }
 
-impl Outcome {
-    pub fn new(ending: Ending, why: impl Into<String>) -> Outcome {
-        Outcome { ending, why: why.into(), retry_after: None }
+impl JobOutcome {
+    pub fn new(ending: Ending, why: impl Into<String>) -> JobOutcome {
+        JobOutcome { ending, why: why.into(), retry_after: None }
     }
 }

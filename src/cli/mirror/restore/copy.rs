@@ -13,7 +13,7 @@ use super::RestoreArgs;
 use super::checks::{self, LEAVE_OUT};
 use crate::cli::complain;
 use crate::cli::output::{human_bytes, human_count};
-use crate::cli::progress::Progress;
+use crate::cli::progress::ProgressLine;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{code_of, is_denial};
 use hutong_client::mirror::groups::{self, Groups, Sides, Wins};
@@ -21,7 +21,7 @@ use hutong_client::mirror::prefix_check::{Obstacle, SampledRecord, check_open_pr
 use hutong_client::mirror::relation::Relation;
 use hutong_client::mirror::run::{Mirror, Options};
 use hutong_client::mirror::settings::{follow, inherit_again};
-use hutong_client::mirror::survey::{Ends, Pair, State, Topic, mirrored};
+use hutong_client::mirror::survey::{ClusterPair, CopyState, PairEnds, SurveyedTopic, mirrored};
 use hutong_client::mirror::writer::trim;
 use hutong_client::topic::offsets::{held_back, offsets};
 use hutong_node::backup::extract::Chosen;
@@ -52,7 +52,7 @@ impl Unfinished {
 }
 
 /// Notices when a mirror's records stop coming.
-struct Watch {
+struct StallWatch {
     /// The bytes that the mirror had written and the records that it lacked at its last step.
     progress: (u64, i64),
     changed_at: Instant,
@@ -62,18 +62,18 @@ struct Watch {
     not_before: Instant,
 }
 
-/// What a [`Watch`] makes of a step of the mirror.
-enum Verdict {
+/// What a [`StallWatch`] makes of a step of the mirror.
+enum WatchVerdict {
     GoesOn,
     /// The records have stopped coming, so they may be complete.
     MayBeComplete,
     Stalled,
 }
 
-impl Watch {
-    fn new() -> Watch {
+impl StallWatch {
+    fn new() -> StallWatch {
         let now = Instant::now();
-        Watch { progress: (0, i64::MAX), changed_at: now, is_measured: true, not_before: now }
+        StallWatch { progress: (0, i64::MAX), changed_at: now, is_measured: true, not_before: now }
     }
 
     /// Notes that the mirror has made a round since `began`.
@@ -81,23 +81,23 @@ impl Watch {
         self.not_before = Instant::now() + ROUND_SHARE * began.elapsed();
     }
 
-    fn judge(&mut self, progress: (u64, i64), patience: Duration) -> Verdict {
+    fn judge(&mut self, progress: (u64, i64), patience: Duration) -> WatchVerdict {
         if progress != self.progress {
             (self.progress, self.changed_at, self.is_measured) = (progress, Instant::now(), false);
         } else if !self.is_measured && Instant::now() >= self.not_before {
             self.is_measured = true;
-            return Verdict::MayBeComplete;
+            return WatchVerdict::MayBeComplete;
         } else if self.is_measured && self.changed_at.elapsed() > patience {
-            return Verdict::Stalled;
+            return WatchVerdict::Stalled;
         }
-        Verdict::GoesOn
+        WatchVerdict::GoesOn
     }
 }
 
 /// Restores the topics, and returns the names of those that an earlier run hadn't finished.
 /// `check_node` fails if the temporary node has ended.
 pub fn run(
-    mut pair: Pair,
+    mut pair: ClusterPair,
     chosen: &[Chosen],
     expired: &Expired,
     args: &RestoreArgs,
@@ -146,7 +146,7 @@ fn settled(
     for (key, found) in offsets(source, &topics) {
         let found = found.map_err(anyhow::Error::msg).context("can't read the backup")?;
         let (source_start, source_end) = (found.earliest, found.latest);
-        ends.insert(key, Ends { source_start, start: 0, end: 0, source_end });
+        ends.insert(key, PairEnds { source_start, start: 0, end: 0, source_end });
     }
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len().max(1)).sum();
     ensure!(ends.len() == partitions, "the backup's partitions aren't ready yet");
@@ -157,14 +157,17 @@ fn settled(
 }
 
 /// Returns the topics that are left to restore. Fails if another topic has one of their names.
-fn unfinished(pair: &mut Pair, names: &[String]) -> Result<Vec<Topic>> {
+fn unfinished(pair: &mut ClusterPair, names: &[String]) -> Result<Vec<SurveyedTopic>> {
     let mut topics = pair.survey(&|topic| has(names, topic.name))?;
     let taken = |name: &str| Hopeless(checks::taken(name).to_string());
     for topic in &topics {
-        ensure!(!matches!(topic.state, State::Open | State::Stopped(_)), taken(&topic.name));
+        ensure!(
+            !matches!(topic.state, CopyState::Open | CopyState::Stopped(_)),
+            taken(&topic.name)
+        );
     }
     // A topic that an earlier run has restored may have been deleted, and created again.
-    let promoted = topics.iter().filter(|topic| topic.state == State::Promoted);
+    let promoted = topics.iter().filter(|topic| topic.state == CopyState::Promoted);
     let parts = Vec::from_iter(promoted.flat_map(|topic| &topic.parts));
     if let Some(part) = parts.iter().find(|part| part.copy.is_none()) {
         bail!(taken(part.topic()));
@@ -179,13 +182,13 @@ fn unfinished(pair: &mut Pair, names: &[String]) -> Result<Vec<Topic>> {
         }
     }
     ensure!(topics.len() == names.len(), Hopeless("no topic can have such a name".into()));
-    topics.retain(|topic| topic.state != State::Promoted);
+    topics.retain(|topic| topic.state != CopyState::Promoted);
     Ok(topics)
 }
 
 /// Creates the copies, or gives those of an earlier run their settings. None is created if the
 /// cluster would refuse one.
-fn create(pair: &mut Pair, topics: &mut [Topic]) -> Result<()> {
+fn create(pair: &mut ClusterPair, topics: &mut [SurveyedTopic]) -> Result<()> {
     for topic in topics.iter_mut().filter(|topic| !topic.state.is_copy()) {
         let Some(replicas) = topic.replicas else { continue };
         if !follow(pair, &[&*topic], "", true)?.failed.is_empty() {
@@ -196,7 +199,7 @@ fn create(pair: &mut Pair, topics: &mut [Topic]) -> Result<()> {
             }
         }
     }
-    let (copies, new): (Vec<&Topic>, Vec<&Topic>) =
+    let (copies, new): (Vec<&SurveyedTopic>, Vec<&SurveyedTopic>) =
         topics.iter().partition(|topic| topic.state.is_copy());
     for (topics, is_dry) in [(&new, true), (&new, false), (&copies, false)] {
         if let Some((name, why)) = follow(pair, topics, "", is_dry)?.failed.pop_first() {
@@ -208,7 +211,7 @@ fn create(pair: &mut Pair, topics: &mut [Topic]) -> Result<()> {
 
 /// Copies the records and the groups into the copies, and opens them to producers.
 fn fill(
-    mut pair: Pair,
+    mut pair: ClusterPair,
     names: &[String],
     args: &RestoreArgs,
     check_node: &mut dyn FnMut() -> Result<()>,
@@ -239,12 +242,12 @@ fn fill(
 }
 
 /// Reads the topics of both clusters. Fails unless the cluster has a copy of each.
-fn copies(pair: &mut Pair, names: &[String]) -> Result<Vec<Topic>> {
+fn copies(pair: &mut ClusterPair, names: &[String]) -> Result<Vec<SurveyedTopic>> {
     let topics = pair.survey(&|topic| has(names, topic.name))?;
-    for Topic { name, state, parts, partitions, .. } in &topics {
+    for SurveyedTopic { name, state, parts, partitions, .. } in &topics {
         match state {
-            State::Mirrored if parts.len() == *partitions => {}
-            State::Open | State::Promoted | State::Stopped(_) => {
+            CopyState::Mirrored if parts.len() == *partitions => {}
+            CopyState::Open | CopyState::Promoted | CopyState::Stopped(_) => {
                 bail!(Hopeless(checks::taken(name).to_string()))
             }
             _ => bail!("the cluster lacks the new topic {}", name.as_str()),
@@ -260,7 +263,7 @@ fn copy_records(
     args: &RestoreArgs,
     check_node: &mut dyn FnMut() -> Result<()>,
 ) -> Result<AllEnds> {
-    let (mut line, mut watch, mut last_failure) = (Progress::new(), Watch::new(), None);
+    let (mut line, mut watch, mut last_failure) = (ProgressLine::new(), StallWatch::new(), None);
     loop {
         check_node()?;
         let began = Instant::now();
@@ -278,9 +281,9 @@ fn copy_records(
         }
         let bytes = mirror.written_bytes();
         match watch.judge((bytes, lag), args.wait.limit()) {
-            Verdict::GoesOn => {}
-            Verdict::MayBeComplete => mirror.hurry(),
-            Verdict::Stalled => {
+            WatchVerdict::GoesOn => {}
+            WatchVerdict::MayBeComplete => mirror.hurry(),
+            WatchVerdict::Stalled => {
                 let stalled = Stalled(args.wait.limit().as_secs());
                 return Err(match last_failure.filter(|_| lag == 0) {
                     Some(why) => why.context(stalled),
@@ -296,12 +299,13 @@ fn copy_records(
 }
 
 /// Fails unless each copy begins and ends where its partition in the backup does.
-fn whole_ends(pair: &mut Pair, names: &[String]) -> Result<AllEnds> {
+fn whole_ends(pair: &mut ClusterPair, names: &[String]) -> Result<AllEnds> {
     let topics = copies(pair, names)?;
     let parts = mirrored(&topics);
     let ends = checked_ends(pair, &parts)?;
     let known = || parts.iter().copied().zip(ends.iter().copied());
-    if let Some((part, Ends { end, source_end, .. })) = known().find(|(_, ends)| ends.lag() > 0) {
+    if let Some((part, PairEnds { end, source_end, .. })) = known().find(|(_, ends)| ends.lag() > 0)
+    {
         bail!("{part} is copied up to offset {end} of {source_end}");
     }
     trim(&mut pair.target, known())?;
@@ -310,7 +314,7 @@ fn whole_ends(pair: &mut Pair, names: &[String]) -> Result<AllEnds> {
 
 /// Gives the backup's groups their offsets and queues in these partitions. Their offsets in other
 /// topics stay as they are.
-fn copy_groups(pair: &mut Pair, ends: &AllEnds, args: &RestoreArgs) -> Result<()> {
+fn copy_groups(pair: &mut ClusterPair, ends: &AllEnds, args: &RestoreArgs) -> Result<()> {
     let (sides, bounds) = (Sides::read(pair, &|id| args.has_group(id))?, bounds(ends));
     let notes = groups::copy_settings(pair, &sides, &bounds, Wins::Target)?;
     for (id, is_whole) in sides.copy(&mut pair.target, &bounds, true)? {

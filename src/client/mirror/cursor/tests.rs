@@ -6,7 +6,7 @@ use super::*;
 use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::mirror::{check, split};
 use hutong_protocol::kafka::record_batch::{
-    CODEC_ZSTD, NewRecord, Producer, batches, build_full_batch, set_base_offset_and_epoch,
+    BatchProducer, CODEC_ZSTD, NewRecord, batches, build_full_batch, set_base_offset_and_epoch,
     update_crc,
 };
 
@@ -16,7 +16,8 @@ const NOW: i64 = 1_000_000;
 /// is computed.
 fn batch_with(offset: i64, id: i64, codec: u8, change: impl Fn(&mut Vec<u8>)) -> Vec<u8> {
     let record = NewRecord { key: Some(b"k"), value: Some(&[7; 99]), timestamp_delta_ms: 0 };
-    let (records, producer) = ([(record, &[][..]); 3], Producer { id, epoch: 1, base_sequence: 0 });
+    let (records, producer) =
+        ([(record, &[][..]); 3], BatchProducer { id, epoch: 1, base_sequence: 0 });
     let mut batch = build_full_batch(records.into_iter(), 500, producer, codec).unwrap();
     set_base_offset_and_epoch(&mut batch, offset, 40);
     batch[22] |= 0x10;
@@ -40,7 +41,7 @@ fn marker(offset: i64, producer_id: i64, commit: bool) -> Vec<u8> {
 /// Lets a cursor take these batches, and returns the offsets of the copied records. A marker's
 /// offset is negated. The source ends at offset 100, and producer 9 has aborted its first
 /// transaction.
-fn take(cursor: &mut Cursor, log: &[Vec<u8>]) -> Result<Vec<i64>, String> {
+fn take(cursor: &mut CopyCursor, log: &[Vec<u8>]) -> Result<Vec<i64>, String> {
     let aborted = AbortedTransaction::default().with_producer_id(9.into());
     let data = PartitionData::default().with_high_watermark(100).with_last_stable_offset(100);
     let data = data.with_aborted_transactions(Some(vec![aborted]));
@@ -60,8 +61,8 @@ fn take(cursor: &mut Cursor, log: &[Vec<u8>]) -> Result<Vec<i64>, String> {
     Ok(offsets)
 }
 
-fn at(end: i64, next: i64) -> Cursor {
-    Cursor { end, next, ..Cursor::default() }
+fn at(end: i64, next: i64) -> CopyCursor {
+    CopyCursor { end, next, ..CopyCursor::default() }
 }
 
 #[test]
@@ -108,9 +109,9 @@ fn a_bad_batch_stops_the_copy_at_its_own_offset() {
 
 #[test]
 fn a_gap_stops_a_copy_that_may_have_missed_tombstones() {
-    let behind = |ms| Cursor { tombstone_ms: Some(1000), safe_since_ms: NOW - ms, ..at(3, 3) };
+    let behind = |ms| CopyCursor { tombstone_ms: Some(1000), safe_since_ms: NOW - ms, ..at(3, 3) };
     assert!(take(&mut behind(1001), &[batch(5, 1)]).unwrap_err().contains("deleted keys"));
     assert_eq!(take(&mut behind(1001), &[batch(3, 1)]), Ok(vec![3, 4, 5]));
     assert_eq!(take(&mut behind(1000), &[batch(5, 1)]), Ok(vec![5, 6, 7]));
-    assert_eq!(take(&mut Cursor { end: 0, ..behind(1001) }, &[batch(5, 1)]), Ok(vec![5, 6, 7]));
+    assert_eq!(take(&mut CopyCursor { end: 0, ..behind(1001) }, &[batch(5, 1)]), Ok(vec![5, 6, 7]));
 }

@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 
 use self::replaced::CurrentValues;
-use super::bookmark::{Bookmark, Progress};
+use super::bookmark::{Bookmark, ResentLetters};
 use super::describe::{Queues, queues};
 use super::leaders::Led;
-use crate::cluster::{Cluster, Key, topic};
+use crate::cluster::{Cluster, PartitionName, topic};
 use crate::connection::{check, code_of};
-use crate::produce::{Entry, Receipts, SendOptions, Sender};
-use crate::records::leaders::Leaders;
+use crate::produce::{OutgoingRecord, Receipts, SendOptions, Sender};
+use crate::records::leaders::PartitionLeaders;
 use crate::records::retry::RetryTimeout;
 use crate::records::{FetchOptions, Fetched, Record, fetch};
 use crate::topic::offsets::{EARLIEST, Ends, list_offsets, offsets};
@@ -71,7 +71,7 @@ pub enum Which<'a> {
 
 /// What has become of the letters so far.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Outcome {
+pub struct ResendOutcome {
     pub sent: usize,
     pub passed_over: usize,
     /// How many jobs are neither in a letter nor in their topic any more.
@@ -82,7 +82,7 @@ pub struct Outcome {
 
 /// The topic, partition and offset of the record that a dead letter stands for.
 #[derive(Clone)]
-struct Origin {
+struct LetterOrigin {
     topic: String,
     partition: i32,
     offset: i64,
@@ -97,7 +97,7 @@ struct Origin {
 
 /// Sends dead letters of one share group back.
 pub struct Resender<'a> {
-    pub outcome: Outcome,
+    pub outcome: ResendOutcome,
     /// What stands before `--only` in the advice for a letter that is passed over.
     pub advice: String,
     /// No further letters are begun after this time.
@@ -126,7 +126,7 @@ impl<'a> Resender<'a> {
         complain: &'a mut dyn FnMut(&str),
     ) -> Resender<'a> {
         Resender {
-            outcome: Outcome::default(),
+            outcome: ResendOutcome::default(),
             advice: String::new(),
             until: None,
             group,
@@ -176,13 +176,14 @@ impl<'a> Resender<'a> {
         bookmark: &mut Option<Bookmark>,
         at: &Led,
         earliest: i64,
-    ) -> Result<Progress> {
+    ) -> Result<ResentLetters> {
         self.retry_timeout.retry(|| {
             let (mut at, (topic, partition)) = (at.clone(), &at.key);
             let read = match bookmark.take() {
                 Some(read) => read,
                 None => {
-                    at.leader = Leaders::ask(self.cluster, topic, false)?.of(*partition)?;
+                    at.leader =
+                        PartitionLeaders::ask(self.cluster, topic, false)?.of(*partition)?;
                     Bookmark::read(self.cluster, self.group)?
                 }
             };
@@ -196,7 +197,7 @@ impl<'a> Resender<'a> {
     fn resend_before(
         &mut self,
         at: &Led,
-        mut progress: Progress,
+        mut progress: ResentLetters,
         ends: Ends,
         limit: i64,
     ) -> Result<()> {
@@ -228,7 +229,7 @@ impl<'a> Resender<'a> {
     }
 
     /// Sends the letter at an offset, and notes that, so that no run sends it once more.
-    fn resend_one(&mut self, at: &Led, mut progress: Progress, offset: i64) -> Result<()> {
+    fn resend_one(&mut self, at: &Led, mut progress: ResentLetters, offset: i64) -> Result<()> {
         const CANT: &str = "can't note that the letter is sent";
         let (was_sent, before) = (progress.is_sent(offset), self.outcome.sent);
         if was_sent && !self.is_forced {
@@ -259,7 +260,7 @@ impl<'a> Resender<'a> {
     /// that late.
     fn offset_at(&mut self, name: &str, partition: i32, time: i64) -> Result<i64> {
         self.retry_timeout.retry(|| {
-            let leader = Leaders::ask(self.cluster, name, false)?.of(partition)?;
+            let leader = PartitionLeaders::ask(self.cluster, name, false)?.of(partition)?;
             let mut all =
                 list_offsets(self.cluster, leader, &[(topic(name), partition)], time, false)?;
             let (_, answer) = all.pop_first().context("the answer names no partition")?;
@@ -270,9 +271,9 @@ impl<'a> Resender<'a> {
     /// Fetches dead letters once from the start of `offsets`, and sends their records back.
     fn resend_some(
         &mut self,
-        (letters, partition): &Key,
+        (letters, partition): &PartitionName,
         offsets: Range<i64>,
-        progress: &Progress,
+        progress: &ResentLetters,
     ) -> Result<()> {
         self.next = offsets.start;
         let bytes = if self.until.is_some() { HURRIED_FETCH_BYTES } else { FETCH_BYTES };
@@ -300,7 +301,7 @@ impl<'a> Resender<'a> {
         let wait = Duration::from_millis(500);
         let options = FetchOptions { wait, bytes, committed_only: false, is_delayed: false };
         self.retry_timeout.retry(|| {
-            let leader = Leaders::ask(self.cluster, topic, false)?.of(partition)?;
+            let leader = PartitionLeaders::ask(self.cluster, topic, false)?.of(partition)?;
             let mut all =
                 fetch(self.cluster.broker(leader)?, topic, &[(partition, offset)], options)?;
             let fetched = all.pop().context("the answer names no partition")?;
@@ -312,11 +313,11 @@ impl<'a> Resender<'a> {
     }
 
     /// Sends the records of dead letters back. All must come from the same topic.
-    fn resend(&mut self, letters: &[Entry<Origin>]) -> Result<()> {
+    fn resend(&mut self, letters: &[OutgoingRecord<LetterOrigin>]) -> Result<()> {
         let topic = &letters[0].origin.topic;
         // The topic is looked up first, because producing to a deleted topic would create it again.
         let Some(leaders) =
-            self.retry_timeout.retry(|| Leaders::find(self.cluster, topic, false))?
+            self.retry_timeout.retry(|| PartitionLeaders::find(self.cluster, topic, false))?
         else {
             // The bookmark must stay before letters that can still be sent.
             let deleted = self.retry_timeout.retry(|| trash(self.cluster))?.topics;
@@ -358,7 +359,7 @@ impl<'a> Resender<'a> {
 
     /// Sends records to one topic. A record that the topic refuses is skipped, and doesn't hold up
     /// the others.
-    fn send_all(&mut self, mut entries: &[Entry<Origin>]) -> Result<()> {
+    fn send_all(&mut self, mut entries: &[OutgoingRecord<LetterOrigin>]) -> Result<()> {
         // No broker takes such a record unless it is compressed.
         let is_huge = entries.iter().any(|entry| entry.bytes() > RECORD_BATCH_BYTES_MAX);
         let first_codec = if is_huge { CODEC_ZSTD } else { CODEC_NONE };
@@ -382,7 +383,7 @@ impl<'a> Resender<'a> {
     }
 
     /// Sends records in their order, and removes the acknowledged ones from the front of `entries`.
-    fn send(&mut self, entries: &mut &[Entry<Origin>], codec: u8) -> Result<()> {
+    fn send(&mut self, entries: &mut &[OutgoingRecord<LetterOrigin>], codec: u8) -> Result<()> {
         let all = *entries;
         let options = SendOptions { topic: &all[0].origin.topic, needed_partition: None, codec };
         let mut sender = Sender::new(self.cluster, options, self.retry_timeout.clone(), Quiet)?;
@@ -395,7 +396,7 @@ impl<'a> Resender<'a> {
         outcome
     }
 
-    fn pass_over(&mut self, origin: &Origin, why: &str) {
+    fn pass_over(&mut self, origin: &LetterOrigin, why: &str) {
         let LetterPosition { partition, offset } = origin.letter;
         let why = why.trim_end_matches('.');
         self.outcome.passed_over += 1;
@@ -405,7 +406,10 @@ impl<'a> Resender<'a> {
 
     /// The record to send for a dead letter. If the letter has no copy of the record, it is read
     /// from its original partition. `None` if the record is gone or is skipped.
-    fn filled(&mut self, letter: &Entry<Origin>) -> Result<Option<Entry<Origin>>> {
+    fn filled(
+        &mut self,
+        letter: &OutgoingRecord<LetterOrigin>,
+    ) -> Result<Option<OutgoingRecord<LetterOrigin>>> {
         let origin = &letter.origin;
         if origin.has_copy {
             return Ok(Some(letter.clone()));
@@ -435,7 +439,7 @@ impl<'a> Resender<'a> {
 
     /// Whether the record at a dead letter's original offset may be a different one, because the
     /// topic was deleted and created again since the letter was written.
-    fn may_be_another(&mut self, origin: &Origin, timestamp: i64) -> Result<bool> {
+    fn may_be_another(&mut self, origin: &LetterOrigin, timestamp: i64) -> Result<bool> {
         if let Some((cluster, id)) = origin.source.as_deref().and_then(|ids| ids.rsplit_once('/')) {
             let names = std::slice::from_ref(&origin.topic);
             let now = self.retry_timeout.retry(|| self.cluster.metadata(Some(names)))?;
@@ -451,7 +455,7 @@ impl<'a> Resender<'a> {
         if self.queues.is_empty() {
             self.queues = self.retry_timeout.retry(|| queues(self.cluster, self.group))?;
         }
-        let Origin { topic: name, partition, .. } = origin;
+        let LetterOrigin { topic: name, partition, .. } = origin;
         let has_queue = self.queues.contains_key(&(topic(name), *partition));
         Ok(match timestamp.saturating_sub(origin.died) {
             _ if !has_queue => true,
@@ -474,7 +478,7 @@ fn count_letters(count: usize) -> String {
 
 /// Reads the origin of a record from its dead letter's headers. `None` if `letter` is no dead
 /// letter of this group.
-fn origin_of(letter: &Record<'_>, lies_in: i32, group: &str) -> Option<Origin> {
+fn origin_of(letter: &Record<'_>, lies_in: i32, group: &str) -> Option<LetterOrigin> {
     let partition = of_letter(letter, "partition")?;
     let offset = of_letter(letter, "offset")?;
     let topic = of_letter(letter, "topic")?;
@@ -482,19 +486,20 @@ fn origin_of(letter: &Record<'_>, lies_in: i32, group: &str) -> Option<Origin> {
     let position = LetterPosition { partition: lies_in, offset: letter.offset };
     let source = letter.header(LETTER_SOURCE).flatten().map(str::to_owned);
     let has_copy = letter.key.or(letter.value).is_some() || letter.header(LETTER_COPY).is_some();
-    let origin = Origin { topic, partition, offset, letter: position, died, source, has_copy };
+    let origin =
+        LetterOrigin { topic, partition, offset, letter: position, died, source, has_copy };
     (of_letter::<String>(letter, "group")? == group).then_some(origin)
 }
 
 /// The record to send back. It lacks the headers that a dead letter adds, and the header that
 /// delays a delivery.
-fn entry_of(record: &Record<'_>, origin: Origin) -> Entry<Origin> {
+fn entry_of(record: &Record<'_>, origin: LetterOrigin) -> OutgoingRecord<LetterOrigin> {
     let is_own = |name: &[u8]| {
         !name.starts_with(LETTER_PREFIX.as_bytes())
             && [DELIVER_AT, LETTER_COPY, LETTER_SOURCE].iter().all(|added| name != added.as_bytes())
     };
     let headers = record.headers.filter(|(name, _)| is_own(name));
-    Entry {
+    OutgoingRecord {
         key: record.key.map(Vec::from),
         value: record.value.map(Vec::from),
         headers: headers.map(|(name, value)| (name.into(), value.map(Vec::from))).collect(),
@@ -508,11 +513,11 @@ fn entry_of(record: &Record<'_>, origin: Origin) -> Entry<Origin> {
 struct Quiet;
 
 impl Receipts for Quiet {
-    type Origin = Origin;
+    type Origin = LetterOrigin;
 
-    fn describe(&self, Origin { topic, partition, offset, .. }: &Origin) -> String {
+    fn describe(&self, LetterOrigin { topic, partition, offset, .. }: &LetterOrigin) -> String {
         format!("offset {offset} of partition {partition} of topic {}", printable(topic))
     }
 
-    fn acknowledged(&mut self, _: &[Origin], _: i32, _: i64) {}
+    fn acknowledged(&mut self, _: &[LetterOrigin], _: i32, _: i64) {}
 }

@@ -7,9 +7,9 @@ use std::ops::ControlFlow;
 
 use anyhow::{Result, ensure};
 
-use super::{DECOMPRESSED_BYTES_MAX, FETCH_BYTES, Origin, Resender};
+use super::{DECOMPRESSED_BYTES_MAX, FETCH_BYTES, LetterOrigin, Resender};
 use crate::connection::check;
-use crate::produce::Entry;
+use crate::produce::OutgoingRecord;
 use crate::settings::{Of, describe, value_of};
 use crate::topic::offsets::{EARLIEST, LATEST};
 
@@ -19,10 +19,10 @@ pub(super) struct CurrentValues {
     /// Keys and values are only kept as hashes, so that a large topic fits into memory.
     hasher: RandomState,
     is_compacted: HashMap<String, bool>,
-    partitions: HashMap<(String, i32), Partition>,
+    partitions: HashMap<(String, i32), ReplacedPartition>,
 }
 
-struct Partition {
+struct ReplacedPartition {
     start: i64,
     /// The hash of each key's last value, by the key's hash.
     values: HashMap<u64, u64>,
@@ -30,8 +30,8 @@ struct Partition {
 
 impl Resender<'_> {
     /// Whether a job's topic is compacted, and its key has another value there now, or none.
-    pub(super) fn is_replaced(&mut self, job: &Entry<Origin>) -> Result<bool> {
-        let Origin { topic, partition, offset, .. } = &job.origin;
+    pub(super) fn is_replaced(&mut self, job: &OutgoingRecord<LetterOrigin>) -> Result<bool> {
+        let LetterOrigin { topic, partition, offset, .. } = &job.origin;
         if job.key.is_none() || !self.is_compacted(topic)? {
             return Ok(false);
         }
@@ -61,7 +61,7 @@ impl Resender<'_> {
         Ok(is_compacted)
     }
 
-    fn read_values(&mut self, topic: &str, partition: i32) -> Result<Partition> {
+    fn read_values(&mut self, topic: &str, partition: i32) -> Result<ReplacedPartition> {
         let start = self.offset_at(topic, partition, EARLIEST)?;
         let end = self.offset_at(topic, partition, LATEST)?;
         let (mut next, mut values) = (start, HashMap::new());
@@ -80,6 +80,6 @@ impl Resender<'_> {
                 ControlFlow::Continue(())
             })?;
         }
-        Ok(Partition { start, values })
+        Ok(ReplacedPartition { start, values })
     }
 }

@@ -13,7 +13,7 @@ use hutong_protocol::model::time::Time;
 
 /// The state of a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum State {
+pub enum ClassicGroupState {
     /// The group has no members.
     #[default]
     Empty,
@@ -25,21 +25,21 @@ pub enum State {
     Stable,
 }
 
-impl State {
+impl ClassicGroupState {
     /// The name that Kafka's tools use.
     pub fn name(self) -> &'static str {
         match self {
-            State::Empty => "Empty",
-            State::PreparingRebalance => "PreparingRebalance",
-            State::CompletingRebalance => "CompletingRebalance",
-            State::Stable => "Stable",
+            ClassicGroupState::Empty => "Empty",
+            ClassicGroupState::PreparingRebalance => "PreparingRebalance",
+            ClassicGroupState::CompletingRebalance => "CompletingRebalance",
+            ClassicGroupState::Stable => "Stable",
         }
     }
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, Default)]
-pub struct Member {
+pub struct LiveMember {
     /// The id that the user gave it, if it is a static member.
     pub instance_id: Option<String>,
     /// The client's name for itself.
@@ -65,7 +65,7 @@ pub struct Member {
     pub deadline: Option<Time>,
 }
 
-impl Member {
+impl LiveMember {
     /// The metadata that a consumer group's member has sent for an assignor.
     pub fn metadata(&self, protocol: Option<&str>) -> Bytes {
         let said = self.protocols.iter().find(|(name, _)| Some(name.as_str()) == protocol);
@@ -95,7 +95,7 @@ pub(crate) fn said_bytes(names: [&str; 4], protocols: &[(String, Bytes)]) -> usi
 /// A group with its members.
 #[derive(Clone, Debug, Default)]
 pub struct ClassicGroup {
-    pub state: State,
+    pub state: ClassicGroupState,
     /// Counts rebalances.
     pub generation: i32,
     /// The kind of its members: `consumer`, `connect`, ... Empty if it never had any.
@@ -104,7 +104,7 @@ pub struct ClassicGroup {
     pub protocol: Option<String>,
     /// The id of the member that computes the assignment.
     pub leader: Option<String>,
-    members: BTreeMap<String, Member>,
+    members: BTreeMap<String, LiveMember>,
     /// The member id of each instance id.
     instances: BTreeMap<String, String>,
     /// Ids that were given to clients that must join with them, and when each is forgotten.
@@ -153,13 +153,13 @@ impl ClassicGroup {
         if stored.members.is_empty() {
             return group;
         }
-        group.state = State::Stable;
+        group.state = ClassicGroupState::Stable;
         group.protocol = stored.protocol.clone();
         group.leader = stored.leader.clone();
         let protocol = stored.protocol.clone().unwrap_or_default();
         for member in &stored.members {
             let session_timeout = millis(member.session_timeout_ms);
-            let recovered = Member {
+            let recovered = LiveMember {
                 instance_id: member.instance_id.clone(),
                 client_id: member.client_id.clone(),
                 client_host: member.client_host.clone(),
@@ -168,12 +168,12 @@ impl ClassicGroup {
                 protocols: vec![(protocol.clone(), member.subscription.clone())],
                 assignment: member.assignment.clone(),
                 deadline: Some(now + session_timeout),
-                ..Member::default()
+                ..LiveMember::default()
             };
             group.insert(member.id.clone(), recovered);
         }
         if stored.leader.is_none() {
-            group.state = State::PreparingRebalance;
+            group.state = ClassicGroupState::PreparingRebalance;
             group.join_deadline = Some(now + group.rebalance_timeout());
         }
         group
@@ -203,23 +203,23 @@ impl ClassicGroup {
     }
 
     /// The members by id.
-    pub fn members(&self) -> &BTreeMap<String, Member> {
+    pub fn members(&self) -> &BTreeMap<String, LiveMember> {
         &self.members
     }
 
     /// A member.
-    pub fn member(&self, id: &str) -> Option<&Member> {
+    pub fn member(&self, id: &str) -> Option<&LiveMember> {
         self.members.get(id)
     }
 
     /// A member, to be changed. Don't change its `joining`, `protocols` or `assignment` through
     /// this reference, since the group keeps totals of them.
-    pub(crate) fn member_mut(&mut self, id: &str) -> Option<&mut Member> {
+    pub(crate) fn member_mut(&mut self, id: &str) -> Option<&mut LiveMember> {
         self.members.get_mut(id)
     }
 
     /// All members, to be changed. The limits of `member_mut` apply.
-    pub(crate) fn members_mut(&mut self) -> impl Iterator<Item = (&String, &mut Member)> {
+    pub(crate) fn members_mut(&mut self) -> impl Iterator<Item = (&String, &mut LiveMember)> {
         self.members.iter_mut()
     }
 
@@ -239,7 +239,7 @@ impl ClassicGroup {
     }
 
     /// Adds a member. The first one becomes the leader.
-    pub fn insert(&mut self, id: String, member: Member) {
+    pub fn insert(&mut self, id: String, member: LiveMember) {
         self.count(&id, &member, true);
         if let Some(instance) = &member.instance_id {
             self.instances.insert(instance.clone(), id.clone());
@@ -252,7 +252,7 @@ impl ClassicGroup {
     }
 
     /// Removes a member. If it was the leader, the first of the others becomes the leader.
-    pub fn remove(&mut self, id: &str) -> Option<Member> {
+    pub fn remove(&mut self, id: &str) -> Option<LiveMember> {
         self.pending.remove(id);
         self.unsynced.remove(id);
         let member = self.members.remove(id)?;
@@ -282,7 +282,7 @@ impl ClassicGroup {
         }
     }
 
-    fn count(&mut self, id: &str, member: &Member, add: bool) {
+    fn count(&mut self, id: &str, member: &LiveMember, add: bool) {
         // If a member names a protocol twice, it counts twice here, but also when it is removed.
         for (name, _) in &member.protocols {
             let count = self.support.entry(name.clone()).or_default();
@@ -356,7 +356,7 @@ impl ClassicGroup {
     /// Roughly how much memory the group takes. Metadata and assignments are shared with the store,
     /// so they count once.
     pub(crate) fn held_bytes(&self) -> usize {
-        let member_bytes = size_of::<Member>() + size_of::<ClassicMember>();
+        let member_bytes = size_of::<LiveMember>() + size_of::<ClassicMember>();
         self.said_bytes + self.assignment_bytes + self.members.len() * member_bytes
     }
 
@@ -410,7 +410,7 @@ impl ClassicGroup {
     /// Whether the group has no members, and no client still has to join with an id that it was
     /// given.
     pub fn is_empty(&self) -> bool {
-        self.state == State::Empty && self.pending.is_empty()
+        self.state == ClassicGroupState::Empty && self.pending.is_empty()
     }
 
     /// The earliest of all its deadlines.

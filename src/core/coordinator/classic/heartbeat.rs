@@ -1,9 +1,9 @@
 //! Members between rebalances: heartbeats, departures, and who may commit offsets.
 
-use super::group::State;
+use super::group::ClassicGroupState;
 use super::join::check_member;
-use super::words::{Fault, MemberRef};
-use super::{Classic, ClassicGroup, Context};
+use super::words::{ClassicRefusal, MemberRef};
+use super::{Classic, ClassicContext, ClassicGroup};
 use hutong_protocol::model::time::Time;
 
 impl ClassicGroup {
@@ -11,23 +11,23 @@ impl ClassicGroup {
     ///
     /// # Errors
     /// The fault tells the member to join again, or to join as a new member.
-    pub fn heartbeat(&mut self, now: Time, member: &MemberRef) -> Result<(), Fault> {
+    pub fn heartbeat(&mut self, now: Time, member: &MemberRef) -> Result<(), ClassicRefusal> {
         self.check_generation(member)?;
-        if self.state == State::Empty {
-            return Err(Fault::UnknownMember);
+        if self.state == ClassicGroupState::Empty {
+            return Err(ClassicRefusal::UnknownMember);
         }
         self.beat(now, &member.member_id);
         match self.state {
-            State::PreparingRebalance => Err(Fault::RebalanceInProgress),
+            ClassicGroupState::PreparingRebalance => Err(ClassicRefusal::RebalanceInProgress),
             _ => Ok(()),
         }
     }
 
     /// Checks that a request names a member and the current generation.
-    pub(crate) fn check_generation(&self, member: &MemberRef) -> Result<(), Fault> {
+    pub(crate) fn check_generation(&self, member: &MemberRef) -> Result<(), ClassicRefusal> {
         check_member(self, &member.member_id, member.instance_id.as_deref())?;
         if self.generation != member.generation {
-            return Err(Fault::IllegalGeneration);
+            return Err(ClassicRefusal::IllegalGeneration);
         }
         Ok(())
     }
@@ -46,16 +46,16 @@ impl ClassicGroup {
     ///
     /// # Errors
     /// The reason why the member may not commit offsets.
-    pub fn may_commit(&mut self, now: Time, member: &MemberRef) -> Result<(), Fault> {
-        if self.state == State::Empty && member.generation < 0 {
+    pub fn may_commit(&mut self, now: Time, member: &MemberRef) -> Result<(), ClassicRefusal> {
+        if self.state == ClassicGroupState::Empty && member.generation < 0 {
             return Ok(());
         }
         if member.generation < 0 && member.member_id.is_empty() && member.instance_id.is_none() {
-            return Err(Fault::UnknownMember);
+            return Err(ClassicRefusal::UnknownMember);
         }
         self.check_generation(member)?;
-        if self.state == State::CompletingRebalance {
-            return Err(Fault::RebalanceInProgress);
+        if self.state == ClassicGroupState::CompletingRebalance {
+            return Err(ClassicRefusal::RebalanceInProgress);
         }
         self.beat(now, &member.member_id);
         Ok(())
@@ -69,15 +69,15 @@ impl Classic<'_> {
     /// If there is no such member.
     pub fn leave(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         group: &str,
         member_id: &str,
         instance_id: Option<&str>,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ClassicRefusal> {
         let (id, group) = self.find(group)?;
         let member_id = match instance_id {
             Some(instance) if member_id.is_empty() => {
-                group.instance(instance).ok_or(Fault::UnknownMember)?.to_owned()
+                group.instance(instance).ok_or(ClassicRefusal::UnknownMember)?.to_owned()
             }
             _ => member_id.to_owned(),
         };

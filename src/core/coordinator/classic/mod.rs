@@ -17,10 +17,10 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use super::outbox::{Outbox, Then};
-use super::record::{ClassicState, Record};
+use super::outbox::{GroupFollowUp, GroupOutbox};
+use super::record::{ClassicState, GroupRecord};
 use super::registry::{LiveGroup, Registry};
-use super::store::{Store, StoredGroup};
+use super::store::{GroupStore, StoredGroup};
 use hutong_protocol::model::time::Now;
 
 pub mod group;
@@ -35,17 +35,18 @@ mod words;
 #[cfg(test)]
 mod tests;
 
-pub use group::{ClassicGroup, Member, State};
+pub use group::{ClassicGroup, ClassicGroupState, LiveMember};
 pub use words::{
-    Answer, Caller, Fault, GroupSettings, Join, Joined, JoinedMember, MemberRef, Sync, Synced,
+    Caller, ClassicAnswer, ClassicRefusal, GroupSettings, Join, Joined, JoinedMember, MemberRef,
+    Sync, Synced,
 };
 
 /// The time, the settings and the stored state that the coordinator needs to handle an event.
 #[derive(Clone, Copy)]
-pub struct Context<'a> {
+pub struct ClassicContext<'a> {
     pub now: Now,
     pub settings: &'a GroupSettings,
-    pub store: &'a Store,
+    pub store: &'a GroupStore,
     /// `Coordinator::held_bytes` before the event.
     pub held_bytes: usize,
 }
@@ -53,7 +54,7 @@ pub struct Context<'a> {
 /// The parts of a coordinator that the classic protocol changes: live groups, answers and records.
 pub struct Classic<'a> {
     pub(super) groups: &'a mut Registry,
-    pub(super) outbox: &'a mut Outbox,
+    pub(super) outbox: &'a mut GroupOutbox,
     /// The latest member ids that clients were told to join with (`MemberIdRequired`), each with
     /// its consumer group, oldest first.
     pub(super) given: &'a mut VecDeque<(Rc<str>, String)>,
@@ -64,10 +65,10 @@ impl Classic<'_> {
     /// were assigned there. `then` is done once all that is recorded.
     pub(crate) fn adopt(
         &mut self,
-        context: Context<'_>,
+        context: ClassicContext<'_>,
         id: &str,
         group: ClassicGroup,
-        then: Then,
+        then: GroupFollowUp,
     ) {
         // Without a recorded leader, the next coordinator also asks the members to join. Partitions
         // of the departed members aren't assigned to anyone yet.
@@ -83,27 +84,31 @@ impl Classic<'_> {
     pub fn let_go(&mut self, id: &str) {
         let Some(LiveGroup::Classic(group)) = self.groups.get_mut(id) else { return };
         for (member_id, member) in group.members_mut() {
-            let fault = Fault::RebalanceInProgress;
+            let fault = ClassicRefusal::RebalanceInProgress;
             if let Some(caller) = member.joining.take() {
                 let refused = Joined::refused(fault, member_id.clone());
-                self.outbox.answer(caller, Answer::Join(refused));
+                self.outbox.answer(caller, ClassicAnswer::Join(refused));
             }
             if let Some(caller) = member.syncing.take() {
-                self.outbox.answer(caller, Answer::Sync(Err(fault)));
+                self.outbox.answer(caller, ClassicAnswer::Sync(Err(fault)));
             }
         }
     }
 
     /// Looks up a live classic group, and the shared copy of its id.
-    fn find(&self, id: &str) -> Result<(Rc<str>, &ClassicGroup), Fault> {
-        let id = self.groups.id(id).ok_or(Fault::UnknownMember)?;
-        let group = self.groups.classic(&id).ok_or(Fault::UnknownMember)?;
+    fn find(&self, id: &str) -> Result<(Rc<str>, &ClassicGroup), ClassicRefusal> {
+        let id = self.groups.id(id).ok_or(ClassicRefusal::UnknownMember)?;
+        let group = self.groups.classic(&id).ok_or(ClassicRefusal::UnknownMember)?;
         Ok((id, group))
     }
 
     /// Returns the id of the classic group to join. If that group isn't live, makes it from its
     /// earlier state, or as a new group.
-    fn find_or_make(&mut self, context: Context<'_>, id: &str) -> Result<Rc<str>, Fault> {
+    fn find_or_make(
+        &mut self,
+        context: ClassicContext<'_>,
+        id: &str,
+    ) -> Result<Rc<str>, ClassicRefusal> {
         let stored = context.store.group(id);
         let (classic, modern) = match self.groups.get(id) {
             Some(LiveGroup::Classic(_)) => return self.find(id).map(|(id, _)| id),
@@ -111,7 +116,7 @@ impl Classic<'_> {
             None => (stored.and_then(StoredGroup::classic), stored.and_then(StoredGroup::modern)),
         };
         if stored.is_none() && self.groups.is_full(context.store) {
-            return Err(Fault::TooManyGroups);
+            return Err(ClassicRefusal::TooManyGroups);
         }
         let mut group = ClassicGroup::empty(classic);
         group.past = modern.cloned().map(Box::new);
@@ -127,14 +132,14 @@ impl Classic<'_> {
     }
 
     /// Appends the state of a group.
-    fn record(&mut self, id: &Rc<str>, state: ClassicState, then: Then) {
+    fn record(&mut self, id: &Rc<str>, state: ClassicState, then: GroupFollowUp) {
         self.at(id).past = None;
-        let record = Record::Classic { group: id.to_string(), state };
+        let record = GroupRecord::Classic { group: id.to_string(), state };
         let number = self.outbox.propose(record, then);
         self.groups.recorded(id, number);
     }
 
-    fn answer(&mut self, caller: Option<Caller>, answer: impl FnOnce() -> Answer) {
+    fn answer(&mut self, caller: Option<Caller>, answer: impl FnOnce() -> ClassicAnswer) {
         if let Some(caller) = caller {
             self.outbox.answer(caller, answer());
         }

@@ -3,18 +3,18 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::group::State;
-use super::words::{Answer, Fault, Joined};
-use super::{Classic, Context, Then};
+use super::group::ClassicGroupState;
+use super::words::{ClassicAnswer, ClassicRefusal, Joined};
+use super::{Classic, ClassicContext, GroupFollowUp};
 
 impl Classic<'_> {
     /// Asks all members to join again, unless that is under way. If all have joined, completes the
     /// rebalance.
-    pub(super) fn prepare_rebalance(&mut self, context: Context<'_>, id: &Rc<str>) {
+    pub(super) fn prepare_rebalance(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
         let group = self.at(id);
-        if group.state != State::PreparingRebalance {
-            if group.state == State::CompletingRebalance {
-                self.refuse_syncs(context, id, Fault::RebalanceInProgress);
+        if group.state != ClassicGroupState::PreparingRebalance {
+            if group.state == ClassicGroupState::CompletingRebalance {
+                self.refuse_syncs(context, id, ClassicRefusal::RebalanceInProgress);
             }
             self.begin_rebalance(context, id);
         }
@@ -22,20 +22,20 @@ impl Classic<'_> {
     }
 
     /// Begins a rebalance that no member has caused.
-    pub(crate) fn reassign(&mut self, context: Context<'_>, id: &str) {
+    pub(crate) fn reassign(&mut self, context: ClassicContext<'_>, id: &str) {
         let Ok((id, _)) = self.find(id) else { return };
         self.prepare_rebalance(context, &id);
         self.groups.finish_event(&id);
     }
 
-    fn begin_rebalance(&mut self, context: Context<'_>, id: &Rc<str>) {
+    fn begin_rebalance(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
         let delay = context.settings.initial_rebalance_delay;
         let group = self.at(id);
         let timeout = group.rebalance_timeout();
         group.unsynced.clear();
         group.sync_deadline = None;
         group.storing = false;
-        let wait = if group.state == State::Empty && !delay.is_zero() {
+        let wait = if group.state == ClassicGroupState::Empty && !delay.is_zero() {
             // More members are likely to join soon, and one rebalance for all of them is cheaper.
             group.first_wait_left = Some(timeout.saturating_sub(delay));
             group.newcomers = false;
@@ -45,13 +45,13 @@ impl Classic<'_> {
         };
         let until = context.now.time + wait;
         group.join_deadline = Some(until);
-        group.state = State::PreparingRebalance;
+        group.state = ClassicGroupState::PreparingRebalance;
         group.changed_at = context.now.wallclock.0;
         self.groups.wake_at(id, until);
     }
 
     /// Refuses the SyncGroup requests that wait, since this generation gets no assignment.
-    fn refuse_syncs(&mut self, context: Context<'_>, id: &Rc<str>, fault: Fault) {
+    fn refuse_syncs(&mut self, context: ClassicContext<'_>, id: &Rc<str>, fault: ClassicRefusal) {
         let now = context.now.time;
         let mut refused = Vec::new();
         let mut next = None::<hutong_protocol::model::time::Time>;
@@ -69,7 +69,7 @@ impl Classic<'_> {
             }
         }
         for caller in refused {
-            self.answer(Some(caller), || Answer::Sync(Err(fault)));
+            self.answer(Some(caller), || ClassicAnswer::Sync(Err(fault)));
         }
         if let Some(next) = next {
             self.groups.wake_at(id, next);
@@ -77,21 +77,21 @@ impl Classic<'_> {
     }
 
     /// Completes the rebalance if all members have joined and it isn't delayed for new ones.
-    pub(super) fn try_complete(&mut self, context: Context<'_>, id: &Rc<str>) {
+    pub(super) fn try_complete(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
         let group = self.at(id);
         let waits = group.first_wait_left.is_some() && !group.members().is_empty();
-        if group.state == State::PreparingRebalance && group.all_joined() && !waits {
+        if group.state == ClassicGroupState::PreparingRebalance && group.all_joined() && !waits {
             self.complete_rebalance(context, id);
         }
     }
 
     /// Handles the end of the time to join. Completes the rebalance, unless it is an empty group's
     /// first one and new members are still arriving.
-    pub(super) fn join_time_is_up(&mut self, context: Context<'_>, id: &Rc<str>) {
+    pub(super) fn join_time_is_up(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
         let delay = context.settings.initial_rebalance_delay;
         let group = self.at(id);
         group.join_deadline = None;
-        if group.state != State::PreparingRebalance {
+        if group.state != ClassicGroupState::PreparingRebalance {
             return;
         }
         if let Some(left) = group.first_wait_left
@@ -108,7 +108,7 @@ impl Classic<'_> {
         self.complete_rebalance(context, id);
     }
 
-    fn complete_rebalance(&mut self, context: Context<'_>, id: &Rc<str>) {
+    fn complete_rebalance(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
         let group = self.at(id);
         group.first_wait_left = None;
         let late: Vec<String> = group
@@ -139,24 +139,24 @@ impl Classic<'_> {
         self.begin_generation(context, id);
     }
 
-    fn become_empty(&mut self, context: Context<'_>, id: &Rc<str>) {
+    fn become_empty(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
         let group = self.at(id);
         group.generation = next_generation(group.generation);
-        group.state = State::Empty;
+        group.state = ClassicGroupState::Empty;
         group.protocol = None;
         group.leader = None;
         group.join_deadline = None;
         group.changed_at = context.now.wallclock.0;
         let state = group.to_stored();
-        self.record(id, state, Then::Nothing);
+        self.record(id, state, GroupFollowUp::Nothing);
     }
 
-    fn begin_generation(&mut self, context: Context<'_>, id: &Rc<str>) {
+    fn begin_generation(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
         let now = context.now.time;
         let group = self.at(id);
         group.generation = next_generation(group.generation);
         group.protocol = group.elect_protocol();
-        group.state = State::CompletingRebalance;
+        group.state = ClassicGroupState::CompletingRebalance;
         group.changed_at = context.now.wallclock.0;
         group.join_deadline = None;
         group.unsynced = group.members().keys().cloned().collect();
@@ -169,7 +169,7 @@ impl Classic<'_> {
             member.is_new = false;
             member.deadline = Some(now + member.session_timeout);
             if let Some(caller) = caller {
-                answers.push((caller, Answer::Join(group.joined(&member_id))));
+                answers.push((caller, ClassicAnswer::Join(group.joined(&member_id))));
             }
         }
         for (caller, answer) in answers {
@@ -179,7 +179,12 @@ impl Classic<'_> {
     }
 
     /// Removes a member, and refuses the requests with which it waits.
-    pub(super) fn drop_member(&mut self, context: Context<'_>, id: &Rc<str>, member_id: &str) {
+    pub(super) fn drop_member(
+        &mut self,
+        context: ClassicContext<'_>,
+        id: &Rc<str>,
+        member_id: &str,
+    ) {
         let group = self.at(id);
         let was_pending = group.pending().contains_key(member_id);
         let Some(member) = group.remove(member_id) else {
@@ -188,10 +193,10 @@ impl Classic<'_> {
             }
             return;
         };
-        let refused = Joined::refused(Fault::UnknownMember, String::new());
-        self.answer(member.joining, || Answer::Join(refused));
-        self.answer(member.syncing, || Answer::Sync(Err(Fault::UnknownMember)));
-        if self.at(id).state != State::Empty {
+        let refused = Joined::refused(ClassicRefusal::UnknownMember, String::new());
+        self.answer(member.joining, || ClassicAnswer::Join(refused));
+        self.answer(member.syncing, || ClassicAnswer::Sync(Err(ClassicRefusal::UnknownMember)));
+        if self.at(id).state != ClassicGroupState::Empty {
             self.prepare_rebalance(context, id);
         }
     }

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use super::group::{ClassicGroup, Member};
+use super::group::{ClassicGroup, LiveMember};
 use super::words::Join;
 use crate::coordinator::modern::embedded::{CONSUMER, Said, assignment, subscription};
 
@@ -31,7 +31,7 @@ fn has_other_topics(group: &ClassicGroup, before: &Said<'_>, join: &Join) -> boo
 }
 
 /// Whether a member has joined with a partition that no member was then assigned.
-fn owes_second_round(group: &ClassicGroup, old: &Member, before: &Said<'_>) -> bool {
+fn owes_second_round(group: &ClassicGroup, old: &LiveMember, before: &Said<'_>) -> bool {
     let mut unassigned = BTreeSet::from_iter(each(&before.owned));
     // Most partitions stay with the member, so the others' assignments are seldom read.
     for member in [old].into_iter().chain(group.members().values()) {

@@ -2,18 +2,18 @@
 
 use std::rc::Rc;
 
-use super::group::State;
-use super::{Classic, Context};
+use super::group::ClassicGroupState;
+use super::{Classic, ClassicContext};
 
 impl Classic<'_> {
     /// Handles the expired deadlines of a group, and sets its timer again.
-    pub fn expire(&mut self, context: Context<'_>, id: &Rc<str>) {
+    pub fn expire(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
         self.expire_group(context, id);
         self.groups.schedule(id);
         self.groups.finish_event(id);
     }
 
-    fn expire_group(&mut self, context: Context<'_>, id: &Rc<str>) {
+    fn expire_group(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
         let now = context.now.time;
         let group = self.at(id);
         let ids = group.pending().iter().filter(|(_, at)| **at <= now).map(|(id, _)| id.clone());
@@ -30,13 +30,16 @@ impl Classic<'_> {
     }
 
     /// Removes members that have joined the generation but never asked for their assignment.
-    fn drop_unsynced(&mut self, context: Context<'_>, id: &Rc<str>) {
+    fn drop_unsynced(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
         let group = self.at(id);
         if group.sync_deadline.is_none_or(|at| at > context.now.time) {
             return;
         }
         group.sync_deadline = None;
-        if !matches!(group.state, State::CompletingRebalance | State::Stable) {
+        if !matches!(
+            group.state,
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable
+        ) {
             return;
         }
         for member_id in std::mem::take(&mut group.unsynced) {

@@ -1,8 +1,8 @@
 //! Keeps the records of a request small enough to be written together.
 
 use super::group::ConsumerGroup;
-use super::request::{Env, ErrorKind, GroupError, Outcome};
-use crate::coordinator::record::Record;
+use super::request::{CallOutcome, Env, ErrorKind, GroupError};
+use crate::coordinator::record::GroupRecord;
 use hutong_protocol::limits::{CONSUMER_GROUP_BATCH_BYTES_MAX, MEMBER_STRING_BYTES_MAX};
 
 impl ConsumerGroup {
@@ -12,8 +12,8 @@ impl ConsumerGroup {
         &mut self,
         id: &str,
         env: &Env<'_>,
-        ask: impl FnOnce(&mut ConsumerGroup) -> Outcome<Result<T, GroupError>>,
-    ) -> Outcome<Result<T, GroupError>> {
+        ask: impl FnOnce(&mut ConsumerGroup) -> CallOutcome<Result<T, GroupError>>,
+    ) -> CallOutcome<Result<T, GroupError>> {
         if batch_bytes_bound(self, env) <= CONSUMER_GROUP_BATCH_BYTES_MAX {
             return ask(self);
         }
@@ -23,14 +23,14 @@ impl ConsumerGroup {
             return outcome;
         }
         *self = before;
-        Outcome { records: Vec::new(), answer: Err(too_large()) }
+        CallOutcome { records: Vec::new(), answer: Err(too_large()) }
     }
 }
 
 /// Whether the records of a call are small enough to be written together.
-pub fn fits<T>(id: &str, outcome: &Outcome<T>) -> bool {
+pub fn fits<T>(id: &str, outcome: &CallOutcome<T>) -> bool {
     let mut bytes = Vec::new();
-    let record = Record::Modern { group: id.to_owned(), records: outcome.records.clone() };
+    let record = GroupRecord::Modern { group: id.to_owned(), records: outcome.records.clone() };
     record.encode(&mut bytes);
     bytes.len() <= CONSUMER_GROUP_BATCH_BYTES_MAX
 }

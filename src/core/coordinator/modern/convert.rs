@@ -21,9 +21,9 @@ use std::rc::Rc;
 use super::group::ConsumerGroup;
 use super::heartbeat::cut;
 use super::member::{ClassicMember, Current, MemberState, Profile, Subscription};
-use super::partitions::{Partitions, TopicPartition};
+use super::partitions::{PartitionSet, TopicPartition};
 use super::record::ModernRecord;
-use super::request::{Env, ErrorKind, GroupError, Outcome};
+use super::request::{CallOutcome, Env, ErrorKind, GroupError};
 use hutong_protocol::limits::CONSUMER_GROUP_MEMBERS_MAX;
 
 /// A classic group of type "consumer" with its members' metadata and assignments parsed.
@@ -63,9 +63,9 @@ pub struct SwitchedMember {
     /// The topics of its subscription for the protocol in use.
     pub topics: Vec<String>,
     /// The partitions of known topics that it was assigned.
-    pub assigned: Partitions,
+    pub assigned: PartitionSet,
     /// The partitions of known topics that it claimed to own when it last joined.
-    pub claimed: Partitions,
+    pub claimed: PartitionSet,
 }
 
 /// A hash that no set of topics has.
@@ -83,7 +83,7 @@ impl ConsumerGroup {
     pub(crate) fn from_classic(
         classic: &SwitchedGroup,
         env: &Env<'_>,
-    ) -> Result<Outcome<ConsumerGroup>, GroupError> {
+    ) -> Result<CallOutcome<ConsumerGroup>, GroupError> {
         let max = env.settings.max_size.min(CONSUMER_GROUP_MEMBERS_MAX);
         if classic.members.len() > max {
             let count = classic.members.len();
@@ -134,7 +134,7 @@ impl ConsumerGroup {
         group.emit(&mut records, ModernRecord::Group { epoch, topics_hash: UNKNOWN_TOPICS });
         group.emit(&mut records, ModernRecord::AssignmentEpoch { epoch });
         let group = ConsumerGroup::take_over(group.state, env);
-        Ok(Outcome { records, answer: group })
+        Ok(CallOutcome { records, answer: group })
     }
 
     /// Whether there are members, all of them use the classic protocol again, and they have a

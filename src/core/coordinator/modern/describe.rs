@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::assignor::Assignor;
 use super::member::Subscription;
-use super::partitions::Partitions;
+use super::partitions::PartitionSet;
 use super::pattern::{Pattern, WORK_MAX};
 use super::state::{GroupState, ModernState};
 
@@ -43,9 +43,9 @@ pub struct DescribedMember {
     /// The member's subscription.
     pub subscription: Rc<Subscription>,
     /// The partitions that it holds, including those that it must still release.
-    pub assignment: Partitions,
+    pub assignment: PartitionSet,
     /// The partitions that it will have in the end.
-    pub target: Partitions,
+    pub target: PartitionSet,
     /// MemberType of version 1: 0 for the classic protocol, 1 for the new one.
     pub member_type: i8,
 }
@@ -76,10 +76,10 @@ impl ModernState {
     }
 
     /// The members' subscriptions, ready to be compared with many topics.
-    pub fn readers(&self) -> Readers<'_> {
+    pub fn readers(&self) -> CompiledSubscriptions<'_> {
         let regexes = self.subscriptions().filter_map(|subscription| subscription.regex.as_deref());
         let patterns = BTreeSet::from_iter(regexes).into_iter().flat_map(Pattern::compile);
-        Readers { state: self, patterns: patterns.collect() }
+        CompiledSubscriptions { state: self, patterns: patterns.collect() }
     }
 
     /// The assignor that most members ask for. If several have equally many votes, the default
@@ -98,12 +98,12 @@ impl ModernState {
 }
 
 /// The subscriptions of a group, with their expressions compiled.
-pub struct Readers<'a> {
+pub struct CompiledSubscriptions<'a> {
     state: &'a ModernState,
     patterns: Vec<Pattern>,
 }
 
-impl Readers<'_> {
+impl CompiledSubscriptions<'_> {
     /// Whether a member may subscribe to this topic. Once the regular expressions have used up
     /// `WORK_MAX`, the answer is yes for every topic, so that its offsets are kept.
     pub fn may_read(&mut self, topic: &str) -> bool {

@@ -15,7 +15,7 @@
 
 use bytes::Bytes;
 
-use super::partitions::{Partitions, TopicPartition};
+use super::partitions::{PartitionSet, TopicPartition};
 use super::topics::Topics;
 
 /// The protocol type of consumers.
@@ -44,9 +44,10 @@ pub struct Said<'a> {
 /// Reads a consumer's subscription. `None` if the bytes aren't one. The fields behind the topics
 /// are read as far as they exist, since some clients omit fields that their version should have.
 pub fn subscription(metadata: &[u8]) -> Option<Said<'_>> {
-    let mut reader = Reader(metadata);
+    let mut reader = EmbeddedReader(metadata);
     let version = reader.i16().filter(|version| *version >= 0)?;
-    let mut said = Said { version, topics: reader.list(2, Reader::text)?, ..Said::default() };
+    let mut said =
+        Said { version, topics: reader.list(2, EmbeddedReader::text)?, ..Said::default() };
     reader.rest_of(&mut said);
     Some(said)
 }
@@ -62,27 +63,27 @@ pub struct Given<'a> {
 
 /// Reads an assignment. Empty bytes mean no partitions. `None` if the bytes aren't an assignment.
 pub fn assignment(bytes: &[u8]) -> Option<Given<'_>> {
-    let mut reader = Reader(bytes);
+    let mut reader = EmbeddedReader(bytes);
     if bytes.is_empty() {
         return Some(Given::default());
     }
     reader.i16().filter(|version| *version >= 0)?;
-    let partitions = reader.list(6, Reader::partitions)?;
+    let partitions = reader.list(6, EmbeddedReader::partitions)?;
     Some(Given { partitions, has_user_data: reader.i32().is_some_and(|bytes| bytes > 0) })
 }
 
 /// The result of looking up partitions by the names of their topics.
 #[derive(Clone, Debug)]
-pub struct Known {
+pub struct KnownPartitions {
     /// The partitions that exist, with the ids of their topics.
-    pub partitions: Partitions,
+    pub partitions: PartitionSet,
     /// Whether any named partition doesn't exist. It was deleted, or this node's catalog is
     /// outdated.
     pub lacks_some: bool,
 }
 
 /// Looks up partitions by the names of their topics.
-pub fn known(named: &[(&str, Vec<i32>)], topics: &dyn Topics) -> Known {
+pub fn known(named: &[(&str, Vec<i32>)], topics: &dyn Topics) -> KnownPartitions {
     let (mut there, mut lacks_some) = (Vec::new(), false);
     for (name, numbers) in named {
         let topic = topics.topic(name);
@@ -93,11 +94,11 @@ pub fn known(named: &[(&str, Vec<i32>)], topics: &dyn Topics) -> Known {
             }
         }
     }
-    Known { partitions: there.into_iter().collect(), lacks_some }
+    KnownPartitions { partitions: there.into_iter().collect(), lacks_some }
 }
 
 /// The assignment of these partitions, encoded for a member with this version.
-pub(crate) fn to_assignment(version: i16, partitions: &Partitions, topics: &dyn Topics) -> Bytes {
+pub(crate) fn to_assignment(version: i16, partitions: &PartitionSet, topics: &dyn Topics) -> Bytes {
     let named = partitions.by_topic().filter_map(|(id, run)| {
         Some((topics.name(&id)?, run.iter().map(|partition| partition.partition).collect()))
     });
@@ -135,7 +136,7 @@ pub(crate) fn subscription_within(metadata: &[u8], shown: &dyn Fn(&str) -> bool)
 
 /// Encodes an assignment again with only the topics that are `shown`, and without user data.
 pub(crate) fn assignment_within(bytes: &[u8], shown: &dyn Fn(&str) -> bool) -> Bytes {
-    let Some((version, mut given)) = Reader(bytes).i16().zip(assignment(bytes)) else {
+    let Some((version, mut given)) = EmbeddedReader(bytes).i16().zip(assignment(bytes)) else {
         return Bytes::new();
     };
     given.partitions.retain(|(topic, _)| shown(topic));
@@ -156,9 +157,9 @@ fn put_partitions(out: &mut Vec<u8>, partitions: &[(impl AsRef<str>, Vec<i32>)])
     }
 }
 
-struct Reader<'a>(&'a [u8]);
+struct EmbeddedReader<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> EmbeddedReader<'a> {
     fn take(&mut self, bytes: usize) -> Option<&'a [u8]> {
         let (head, rest) = self.0.split_at_checked(bytes)?;
         self.0 = rest;
@@ -196,7 +197,7 @@ impl<'a> Reader<'a> {
     }
 
     fn partitions(&mut self) -> Option<(&'a str, Vec<i32>)> {
-        Some((self.text()?, self.list(4, Reader::i32)?))
+        Some((self.text()?, self.list(4, EmbeddedReader::i32)?))
     }
 
     /// Reads the fields that follow the topics of a subscription, as far as they exist.
@@ -204,7 +205,7 @@ impl<'a> Reader<'a> {
         let user_data = self.i32()?;
         self.take(usize::try_from(user_data).unwrap_or(0))?;
         if said.version >= 1 {
-            said.owned = self.list(6, Reader::partitions)?;
+            said.owned = self.list(6, EmbeddedReader::partitions)?;
         }
         if said.version >= 2 {
             said.generation = Some(self.i32()?);

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::assignor::{Assignor, Plan, PlanMember};
-use super::member::{Current, Member, MemberState, Profile, Subscription};
-use super::pace::Pace;
-use super::partitions::Partitions;
-use super::reconcile::{Goal, reconcile};
+use super::assignor::{AssignmentInput, Assignor, PlanMember};
+use super::member::{Current, MemberState, ModernMember, Profile, Subscription};
+use super::pace::GroupPace;
+use super::partitions::PartitionSet;
+use super::reconcile::{TargetAssignment, reconcile};
 use super::record::ModernRecord;
-use super::request::{Env, ErrorKind, GroupError, Outcome};
+use super::request::{CallOutcome, Env, ErrorKind, GroupError};
 use super::state::ModernState;
 use super::timers::{Fenced, Timers};
 use super::topics::Resolution;
@@ -27,7 +27,7 @@ pub struct ConsumerGroup {
     pub(super) state: ModernState,
     pub(super) timers: Timers,
     pub(super) resolution: Resolution,
-    pub(super) pace: Pace,
+    pub(super) pace: GroupPace,
 }
 
 /// The records of a call. Each is applied as soon as it is made.
@@ -79,9 +79,9 @@ impl ConsumerGroup {
         self.timers.next().min(self.pace.due().unwrap_or(Time::NEVER))
     }
 
-    /// Removes members whose deadlines have passed, and computes target assignments that `Pace` has
-    /// delayed. Returns the removed members with the reasons, for the log.
-    pub fn expire(&mut self, env: &Env<'_>) -> Outcome<Vec<(Rc<str>, Fenced)>> {
+    /// Removes members whose deadlines have passed, and computes target assignments that
+    /// `GroupPace` has delayed. Returns the removed members with the reasons, for the log.
+    pub fn expire(&mut self, env: &Env<'_>) -> CallOutcome<Vec<(Rc<str>, Fenced)>> {
         let state = &self.state;
         let epoch = |id: &str| state.members().get(id).map(|member| member.current.epoch);
         let answer = self.timers.due(env.now, epoch);
@@ -91,7 +91,7 @@ impl ConsumerGroup {
         if self.pace.due().is_some_and(|due| due <= env.now) {
             self.assign(env, &mut records);
         }
-        Outcome { records, answer }
+        CallOutcome { records, answer }
     }
 
     /// Removes members that haven't asked for it. Returns the records of that.
@@ -240,7 +240,7 @@ impl ConsumerGroup {
         let partitions = subscriptions.iter().flat_map(BTreeMap::values);
         let partitions = partitions.map(|partitions| *partitions as usize).sum();
         self.pace.assigned(self.state.members().len(), partitions, env.now);
-        let targets = assignor.assign(&Plan { subscriptions, members });
+        let targets = assignor.assign(&AssignmentInput { subscriptions, members });
         let changed: Vec<_> = self
             .state
             .members()
@@ -260,12 +260,15 @@ impl ConsumerGroup {
     pub(super) fn reconcile(
         &mut self,
         id: &Rc<str>,
-        owned: Option<&Partitions>,
+        owned: Option<&PartitionSet>,
         env: &Env<'_>,
         records: &mut Records,
     ) -> bool {
         let member = &self.state.members()[id];
-        let goal = Goal { epoch: self.state.assignment_epoch(), target: self.state.target(id) };
+        let goal = TargetAssignment {
+            epoch: self.state.assignment_epoch(),
+            target: self.state.target(id),
+        };
         if member.current.is_reconciled_to(goal.epoch) {
             return false;
         }
@@ -303,7 +306,7 @@ impl ConsumerGroup {
     }
 }
 
-pub(super) fn session_timeout(member: &Member, env: &Env<'_>) -> Duration {
+pub(super) fn session_timeout(member: &ModernMember, env: &Env<'_>) -> Duration {
     let classic = member.profile.classic.as_ref();
     classic.map_or(env.settings.session_timeout, |classic| millis(classic.session_timeout_ms))
 }

@@ -10,38 +10,47 @@ use super::group::{ConsumerGroup, Records};
 use super::member::{
     Current, JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, MemberState, Profile, Subscription,
 };
-use super::partitions::Partitions;
+use super::partitions::PartitionSet;
 use super::pattern::Pattern;
 use super::record::ModernRecord;
-use super::request::{Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, Outcome};
+use super::request::{CallOutcome, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer};
 use hutong_protocol::limits::MEMBER_STRING_BYTES_MAX;
 
 /// The time allowed for committing new target assignments. A member that waits for them is told to
 /// send its next heartbeat this long after they are due to be computed.
 const TARGETS_COMMIT: Duration = Duration::from_millis(5);
 
-type Answer = Result<HeartbeatAnswer, GroupError>;
+type HeartbeatResult = Result<HeartbeatAnswer, GroupError>;
 
 impl ConsumerGroup {
     /// Answers a heartbeat. If the group doesn't exist and the epoch isn't 0, the caller must
     /// answer GROUP_ID_NOT_FOUND instead.
-    pub fn heartbeat(&mut self, request: &Heartbeat<'_>, env: &Env<'_>) -> Outcome<Answer> {
+    pub fn heartbeat(
+        &mut self,
+        request: &Heartbeat<'_>,
+        env: &Env<'_>,
+    ) -> CallOutcome<HeartbeatResult> {
         let mut records = Vec::new();
         let answer = check_request(request, env).and_then(|()| match request.member_epoch {
             LEAVE_EPOCH | LEAVE_STATIC_EPOCH => self.leave(request, env, &mut records),
             _ => self.stay(request, env, &mut records),
         });
         assert!(answer.is_ok() || records.is_empty(), "an error changes nothing");
-        Outcome { records, answer }
+        CallOutcome { records, answer }
     }
 
-    fn leave(&mut self, request: &Heartbeat<'_>, env: &Env<'_>, records: &mut Records) -> Answer {
+    fn leave(
+        &mut self,
+        request: &Heartbeat<'_>,
+        env: &Env<'_>,
+        records: &mut Records,
+    ) -> HeartbeatResult {
         let id = self.identify(request.member_id, request.instance_id)?;
         if request.member_epoch == LEAVE_STATIC_EPOCH {
             // A static member keeps its partitions until it returns or its session expires.
             let current = self.state.members()[&id].current.clone();
             let current =
-                Current { epoch: LEAVE_STATIC_EPOCH, pending: Partitions::EMPTY, ..current };
+                Current { epoch: LEAVE_STATIC_EPOCH, pending: PartitionSet::EMPTY, ..current };
             self.emit(records, ModernRecord::Current { id: id.clone(), current });
         } else {
             self.remove_members(std::slice::from_ref(&id), env, records);
@@ -54,7 +63,12 @@ impl ConsumerGroup {
         })
     }
 
-    fn stay(&mut self, request: &Heartbeat<'_>, env: &Env<'_>, records: &mut Records) -> Answer {
+    fn stay(
+        &mut self,
+        request: &Heartbeat<'_>,
+        env: &Env<'_>,
+        records: &mut Records,
+    ) -> HeartbeatResult {
         self.check_room(request.member_id, request.instance_id, env)?;
         let place = match request.instance_id {
             None => self.dynamic_place(request)?,
@@ -263,7 +277,7 @@ fn check_epoch(current: &Current, request: &Heartbeat<'_>) -> Result<(), GroupEr
 
 /// Whether these owned partitions are possible for a member that has missed the last answer. Such a
 /// member still owns the partitions that this answer told it to release.
-fn is_within(owned: &Partitions, current: &Current) -> bool {
+fn is_within(owned: &PartitionSet, current: &Current) -> bool {
     let may =
         |partition| current.assigned.contains(partition) || current.pending.contains(partition);
     match current.state {

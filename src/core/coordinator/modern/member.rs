@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::partitions::Partitions;
+use super::partitions::PartitionSet;
 
 /// The epoch that a member sends to join.
 pub(crate) const JOIN_EPOCH: i32 = 0;
@@ -78,7 +78,7 @@ impl Profile {
         let protocols = self.classic.iter().flat_map(|classic| &classic.protocols);
         let protocols = protocols
             .map(|protocol| size_of::<(String, Vec<u8>)>() + protocol.0.len() + protocol.1.len());
-        size_of::<Member>() + id.len() + texts + protocols.sum::<usize>()
+        size_of::<ModernMember>() + id.len() + texts + protocols.sum::<usize>()
     }
 }
 
@@ -105,9 +105,9 @@ pub struct Current {
     /// How close the consumer is to its target assignment.
     pub state: MemberState,
     /// The partitions that it may read.
-    pub assigned: Partitions,
+    pub assigned: PartitionSet,
     /// The partitions that it was told to release but hasn't released yet. Nobody else gets them.
-    pub pending: Partitions,
+    pub pending: PartitionSet,
 }
 
 impl Current {
@@ -129,14 +129,14 @@ impl Current {
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct ModernMember {
     /// The facts that the consumer has stated about itself, such as its rack and its subscription.
     pub profile: Profile,
     /// The consumer's partitions and its member epoch.
     pub current: Current,
 }
 
-impl Member {
+impl ModernMember {
     /// Whether the consumer speaks the classic protocol.
     pub(crate) fn is_classic(&self) -> bool {
         self.profile.classic.is_some()

@@ -11,9 +11,9 @@ use std::rc::Rc;
 
 use super::group::ConsumerGroup;
 use super::heartbeat::cut;
-use super::member::{ClassicMember, Member, MemberState, Profile, Subscription};
-use super::partitions::Partitions;
-use super::request::{Env, ErrorKind, GroupError, Outcome};
+use super::member::{ClassicMember, MemberState, ModernMember, Profile, Subscription};
+use super::partitions::PartitionSet;
+use super::request::{CallOutcome, Env, ErrorKind, GroupError};
 use crate::coordinator::record::millis;
 use hutong_protocol::limits::{
     CLASSIC_PROTOCOL_BYTES_MAX, CLASSIC_PROTOCOLS_MAX, MEMBER_STRING_BYTES_MAX,
@@ -48,7 +48,7 @@ pub struct ClassicJoin<'a> {
     /// The topics in the first protocol's metadata (ConsumerProtocolSubscription).
     pub topics: Vec<&'a str>,
     /// The partitions of known topics that it claims to own. Empty for eager protocols.
-    pub owned: Partitions,
+    pub owned: PartitionSet,
     /// Whether the consumer also says that it owns partitions of unknown topics. These were
     /// deleted, or this node's catalog is outdated.
     pub names_unknown: bool,
@@ -73,7 +73,7 @@ impl ConsumerGroup {
         &mut self,
         request: &ClassicJoin<'_>,
         env: &Env<'_>,
-    ) -> Outcome<Result<ClassicJoinAnswer, GroupError>> {
+    ) -> CallOutcome<Result<ClassicJoinAnswer, GroupError>> {
         let mut records = Vec::new();
         let answer = self.check_classic_join(request, env).map(|(old, profile)| {
             let id = self.shared_id(request.member_id);
@@ -92,7 +92,7 @@ impl ConsumerGroup {
             let protocol = self.common_protocol(member).unwrap_or_default();
             ClassicJoinAnswer { generation: member.current.epoch, protocol, member_id: id }
         });
-        Outcome { records, answer }
+        CallOutcome { records, answer }
     }
 
     /// Answers a SyncGroup with the partitions that the member may read from now on. It must have
@@ -103,7 +103,7 @@ impl ConsumerGroup {
         instance: Option<&str>,
         generation: i32,
         env: &Env<'_>,
-    ) -> Outcome<Result<Partitions, GroupError>> {
+    ) -> CallOutcome<Result<PartitionSet, GroupError>> {
         let answer = self.classic_member(id, instance, generation).and_then(|id| {
             let member = &self.state.members()[&id];
             let is_behind = self.reachable_epoch() > member.current.epoch;
@@ -116,7 +116,7 @@ impl ConsumerGroup {
             self.timers.session(&id, session);
             Ok(assigned)
         });
-        Outcome { records: Vec::new(), answer }
+        CallOutcome { records: Vec::new(), answer }
     }
 
     /// Answers a Heartbeat.
@@ -126,7 +126,7 @@ impl ConsumerGroup {
         instance: Option<&str>,
         generation: i32,
         env: &Env<'_>,
-    ) -> Outcome<Result<(), GroupError>> {
+    ) -> CallOutcome<Result<(), GroupError>> {
         let answer = self.classic_member(id, instance, generation).and_then(|id| {
             let member = &self.state.members()[&id];
             let session = env.now + super::group::session_timeout(member, env);
@@ -139,7 +139,7 @@ impl ConsumerGroup {
             self.timers.session(&id, session);
             if has_a_step { Err(self.asked_to_join(&id, env)) } else { Ok(()) }
         });
-        Outcome { records: Vec::new(), answer }
+        CallOutcome { records: Vec::new(), answer }
     }
 
     /// Answers a LeaveGroup with one result for each member that it names by id and instance id. If
@@ -149,7 +149,7 @@ impl ConsumerGroup {
         &mut self,
         leaving: &[(&str, Option<&str>)],
         env: &Env<'_>,
-    ) -> Outcome<Vec<Result<Rc<str>, GroupError>>> {
+    ) -> CallOutcome<Vec<Result<Rc<str>, GroupError>>> {
         let mut gone: Vec<Rc<str>> = Vec::new();
         let mut answer = Vec::new();
         for (id, instance) in leaving {
@@ -169,7 +169,7 @@ impl ConsumerGroup {
         }
         let mut records = Vec::new();
         self.remove_members(&gone, env, &mut records);
-        Outcome { records, answer }
+        CallOutcome { records, answer }
     }
 
     /// Checks a JoinGroup. Returns the member that it replaces, if any, and the member's profile.
@@ -222,10 +222,10 @@ impl ConsumerGroup {
     /// The partitions that a member claims to own. If it names an unknown topic, that may be any
     /// topic whose name this node doesn't know. So the member keeps its partitions of all those
     /// topics until it no longer names an unknown one.
-    fn owned_by(&self, id: &str, request: &ClassicJoin<'_>, env: &Env<'_>) -> Partitions {
+    fn owned_by(&self, id: &str, request: &ClassicJoin<'_>, env: &Env<'_>) -> PartitionSet {
         let held = self.state.members()[id].current.held();
         let unnamed = held.filter(|held| env.topics.name(&held.topic).is_none());
-        let unnamed: Partitions = unnamed.filter(|_| request.names_unknown).copied().collect();
+        let unnamed: PartitionSet = unnamed.filter(|_| request.names_unknown).copied().collect();
         request.owned.plus(&unnamed)
     }
 
@@ -260,14 +260,14 @@ impl ConsumerGroup {
     }
 
     /// Whether another member still holds a partition that this member lacks.
-    fn waits(&self, id: &str, member: &Member) -> bool {
+    fn waits(&self, id: &str, member: &ModernMember) -> bool {
         let mut lacking =
             self.state.target(id).iter().filter(|part| !member.current.assigned.contains(part));
         lacking.any(|partition| self.state.owner(partition).is_some())
     }
 
     /// The first of a member's protocols that all classic members offer.
-    pub(super) fn common_protocol(&self, member: &Member) -> Option<String> {
+    pub(super) fn common_protocol(&self, member: &ModernMember) -> Option<String> {
         let own = member.profile.classic.iter().flat_map(|classic| &classic.protocols);
         own.map(|(name, _)| name).find(|name| self.all_offer(name)).cloned()
     }

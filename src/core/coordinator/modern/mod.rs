@@ -6,7 +6,7 @@
 //! # How the leader works ahead of what is committed
 //!
 //! The shard that leads a group works with a [`ConsumerGroup`]. Each call applies its records to
-//! the group at once and returns them in an [`Outcome`]. The caller must
+//! the group at once and returns them in an [`CallOutcome`]. The caller must
 //!
 //! 1. append the records to the journal as one batch (`encode_batch`), in the order of the calls,
 //!    and each of them once.
@@ -69,13 +69,15 @@ mod tests;
 pub use assignor::Assignor;
 pub use batch::{fits, too_large};
 pub use convert::{SwitchedGroup, SwitchedMember};
-pub use describe::{DescribedGroup, DescribedMember, Readers};
+pub use describe::{CompiledSubscriptions, DescribedGroup, DescribedMember};
 pub use group::ConsumerGroup;
 pub use hutong_protocol::model::codec::DecodeError;
 pub use mixed::{ClassicJoin, ClassicJoinAnswer};
-pub use partitions::{Partitions, TopicPartition};
+pub use partitions::{PartitionSet, TopicPartition};
 pub use record::ModernRecord;
-pub use request::{Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, Outcome, Settings};
+pub use request::{
+    CallOutcome, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, ModernSettings,
+};
 pub use state::{GroupState, ModernState};
 pub use timers::Fenced;
 pub use topics::Topics;

@@ -25,14 +25,14 @@ const FORGIVEN: Duration = Duration::from_millis(100);
 /// The rate limiter of one group. Only the leader has it, and each new leader starts without
 /// pauses.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct GroupPace {
     /// When the pauses of all computations so far will have passed, one after the other.
     end: Time,
     waits: bool,
 }
 
-impl Pace {
-    /// Whether targets may be computed now. If not, [`Pace::due`] says when.
+impl GroupPace {
+    /// Whether targets may be computed now. If not, [`GroupPace::due`] says when.
     pub(super) fn may_assign(&mut self, now: Time) -> bool {
         self.waits = self.end.since(now) > FORGIVEN;
         !self.waits
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn no_group_waits_longer_than_a_second() {
-        let mut pace = Pace::default();
+        let mut pace = GroupPace::default();
         let now = Time(7);
         pace.assigned(10_000, 10_000_000_000, now);
         assert!(!pace.may_assign(now));

@@ -13,11 +13,11 @@ pub struct TopicPartition {
 
 /// A set of partitions, sorted by topic id and then by number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Partitions(Vec<TopicPartition>);
+pub struct PartitionSet(Vec<TopicPartition>);
 
-impl Partitions {
+impl PartitionSet {
     /// The empty set.
-    pub const EMPTY: Partitions = Partitions(Vec::new());
+    pub const EMPTY: PartitionSet = PartitionSet(Vec::new());
 
     /// How many there are.
     pub fn len(&self) -> usize {
@@ -47,45 +47,45 @@ impl Partitions {
     }
 
     /// Whether all of them are also in `other`.
-    pub(crate) fn is_subset(&self, other: &Partitions) -> bool {
+    pub(crate) fn is_subset(&self, other: &PartitionSet) -> bool {
         self.len() <= other.len() && self.iter().all(|partition| other.contains(partition))
     }
 
     /// Whether at least one of them is also in `other`.
-    pub fn meets(&self, other: &Partitions) -> bool {
+    pub fn meets(&self, other: &PartitionSet) -> bool {
         let (few, many) = if self.len() < other.len() { (self, other) } else { (other, self) };
         few.iter().any(|partition| many.contains(partition))
     }
 
     /// The partitions that are also in `other`.
-    pub fn and(&self, other: &Partitions) -> Partitions {
+    pub fn and(&self, other: &PartitionSet) -> PartitionSet {
         self.only(|partition| other.contains(partition))
     }
 
     /// The partitions that aren't in `other`.
-    pub fn minus(&self, other: &Partitions) -> Partitions {
+    pub fn minus(&self, other: &PartitionSet) -> PartitionSet {
         self.only(|partition| !other.contains(partition))
     }
 
     /// The partitions of both sets.
-    pub(crate) fn plus(&self, other: &Partitions) -> Partitions {
+    pub(crate) fn plus(&self, other: &PartitionSet) -> PartitionSet {
         self.iter().chain(other.iter()).copied().collect()
     }
 
     /// The partitions for which `fits` is true.
-    pub fn only(&self, fits: impl Fn(&TopicPartition) -> bool) -> Partitions {
-        Partitions(self.iter().filter(|partition| fits(partition)).copied().collect())
+    pub fn only(&self, fits: impl Fn(&TopicPartition) -> bool) -> PartitionSet {
+        PartitionSet(self.iter().filter(|partition| fits(partition)).copied().collect())
     }
 }
 
 /// Sorts the partitions and removes duplicates.
-impl FromIterator<TopicPartition> for Partitions {
+impl FromIterator<TopicPartition> for PartitionSet {
     fn from_iter<I: IntoIterator<Item = TopicPartition>>(partitions: I) -> Self {
         let mut all: Vec<_> = partitions.into_iter().collect();
         if !all.is_sorted() {
             all.sort_unstable();
         }
         all.dedup();
-        Partitions(all)
+        PartitionSet(all)
     }
 }

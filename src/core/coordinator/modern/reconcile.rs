@@ -14,20 +14,20 @@
 //! ```
 
 use super::member::{Current, MemberState};
-use super::partitions::{Partitions, TopicPartition};
+use super::partitions::{PartitionSet, TopicPartition};
 
 /// The target assignment that a member should reach, and the epoch of that target.
-pub(super) struct Goal<'a> {
+pub(super) struct TargetAssignment<'a> {
     pub(super) epoch: i32,
-    pub(super) target: &'a Partitions,
+    pub(super) target: &'a PartitionSet,
 }
 
 /// The member's state after this step. `owned` are the partitions that the member claims to own, if
 /// it states them. `is_free` says whether nobody holds a partition.
 pub(super) fn reconcile(
     current: &Current,
-    goal: &Goal<'_>,
-    owned: Option<&Partitions>,
+    goal: &TargetAssignment<'_>,
+    owned: Option<&PartitionSet>,
     is_free: impl Fn(&TopicPartition) -> bool,
 ) -> Current {
     match current.state {
@@ -47,15 +47,15 @@ pub(super) fn reconcile(
     }
 }
 
-fn still_has(owned: Option<&Partitions>, revoked: &Partitions) -> bool {
+fn still_has(owned: Option<&PartitionSet>, revoked: &PartitionSet) -> bool {
     owned.is_none_or(|owned| owned.meets(revoked))
 }
 
 fn step(
     current: &Current,
     epoch: i32,
-    goal: &Goal<'_>,
-    owned: Option<&Partitions>,
+    goal: &TargetAssignment<'_>,
+    owned: Option<&PartitionSet>,
     is_free: impl Fn(&TopicPartition) -> bool,
 ) -> Current {
     let kept = current.assigned.and(goal.target);
@@ -73,6 +73,6 @@ fn step(
         MemberState::Stable
     };
     let (epoch, previous_epoch) = current.at_epoch(goal.epoch);
-    let (assigned, pending) = (kept.plus(&free), Partitions::EMPTY);
+    let (assigned, pending) = (kept.plus(&free), PartitionSet::EMPTY);
     Current { epoch, previous_epoch, state, assigned, pending }
 }

@@ -16,7 +16,7 @@ use std::rc::Rc;
 
 use super::codec::{put_partitions, read_partitions};
 use super::member::{ClassicMember, Current, MemberState, Profile, Subscription};
-use super::partitions::Partitions;
+use super::partitions::PartitionSet;
 use hutong_protocol::limits::{
     CLASSIC_PROTOCOL_BYTES_MAX, CLASSIC_PROTOCOLS_MAX, CONSUMER_GROUP_RECORDS_MAX,
     MEMBER_STRING_BYTES_MAX, SMALL_FRAME_BYTES_MAX, TOPIC_REGEX_BYTES_MAX,
@@ -50,7 +50,7 @@ pub enum ModernRecord {
         /// The consumer's member id.
         id: Rc<str>,
         /// The whole target.
-        partitions: Partitions,
+        partitions: PartitionSet,
     },
     /// All targets are now those of this epoch.
     AssignmentEpoch {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::assignor::Assignor;
 use super::member::Subscription;
-use super::partitions::Partitions;
+use super::partitions::PartitionSet;
 use super::record::ModernRecord;
 use super::topics::Topics;
 use hutong_protocol::model::time::Time;
@@ -18,12 +18,12 @@ pub struct Env<'a> {
     /// The existing topics.
     pub topics: &'a dyn Topics,
     /// The settings of this group.
-    pub settings: &'a Settings,
+    pub settings: &'a ModernSettings,
 }
 
 /// Settings of a group, Kafka's `group.consumer.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct ModernSettings {
     /// `group.consumer.session.timeout.ms`: a member that is silent for longer is removed.
     pub session_timeout: Duration,
     /// `group.consumer.heartbeat.interval.ms`: how often members should send heartbeats.
@@ -40,16 +40,16 @@ pub struct Settings {
     pub downgrades: bool,
 }
 
-impl Settings {
+impl ModernSettings {
     /// The assignor for groups whose members don't ask for one.
     pub(crate) fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
 }
 
-impl Default for Settings {
+impl Default for ModernSettings {
     fn default() -> Self {
-        Settings {
+        ModernSettings {
             session_timeout: Duration::from_secs(45),
             heartbeat_interval: Duration::from_secs(5),
             max_size: hutong_protocol::limits::CONSUMER_GROUP_MEMBERS_MAX,
@@ -82,7 +82,7 @@ pub struct Heartbeat<'a> {
     /// The assignor that it asks for.
     pub server_assignor: Option<&'a str>,
     /// All partitions that it owns, if it states them.
-    pub owned: Option<Partitions>,
+    pub owned: Option<PartitionSet>,
     /// The client's name for itself.
     pub client_id: &'a str,
     /// The address it connects from.
@@ -109,13 +109,13 @@ pub struct HeartbeatAnswer {
     pub heartbeat_interval: Duration,
     /// All partitions that the member may use from now on, if they have changed or it asked for
     /// them. It must release all others.
-    pub assignment: Option<Partitions>,
+    pub assignment: Option<PartitionSet>,
 }
 
 /// The result of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "the records must be appended, and the answer held until they are committed"]
-pub struct Outcome<T> {
+pub struct CallOutcome<T> {
     /// The records to append as one batch, unless empty. They are already applied to the group.
     pub records: Vec<ModernRecord>,
     /// The answer, to be held until these records and all earlier ones of the group are committed.

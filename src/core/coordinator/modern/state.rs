@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use rustc_hash::FxHashMap;
 
-use super::member::{Current, Member, Profile, Subscription};
-use super::partitions::{Partitions, TopicPartition};
+use super::member::{Current, ModernMember, Profile, Subscription};
+use super::partitions::{PartitionSet, TopicPartition};
 use super::record::ModernRecord;
 
 /// The state of a group, by the names of Kafka's tools.
@@ -39,7 +39,7 @@ impl GroupState {
     }
 }
 
-static NOTHING: Partitions = Partitions::EMPTY;
+static NOTHING: PartitionSet = PartitionSet::EMPTY;
 
 /// The state of a group, as its records describe it. Equal records make equal states.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,8 +47,8 @@ pub struct ModernState {
     epoch: i32,
     topics_hash: u64,
     assignment_epoch: i32,
-    members: BTreeMap<Rc<str>, Member>,
-    targets: BTreeMap<Rc<str>, Partitions>,
+    members: BTreeMap<Rc<str>, ModernMember>,
+    targets: BTreeMap<Rc<str>, PartitionSet>,
     /// Member ids by instance id.
     instances: BTreeMap<Rc<str>, Rc<str>>,
     /// All different subscriptions, with the number of members that have each.
@@ -81,7 +81,7 @@ impl ModernState {
     }
 
     /// All members by id.
-    pub fn members(&self) -> &BTreeMap<Rc<str>, Member> {
+    pub fn members(&self) -> &BTreeMap<Rc<str>, ModernMember> {
         &self.members
     }
 
@@ -97,7 +97,7 @@ impl ModernState {
     }
 
     /// A member's target.
-    pub fn target(&self, member: &str) -> &Partitions {
+    pub fn target(&self, member: &str) -> &PartitionSet {
         self.targets.get(member).unwrap_or(&NOTHING)
     }
 
@@ -197,7 +197,7 @@ impl ModernState {
             Some(member) => member.profile = profile,
             None => {
                 let current = Current::default();
-                self.members.insert(id.clone(), Member { profile, current });
+                self.members.insert(id.clone(), ModernMember { profile, current });
             }
         }
     }
@@ -219,7 +219,7 @@ impl ModernState {
         }
     }
 
-    fn set_target(&mut self, id: &Rc<str>, partitions: &Partitions) {
+    fn set_target(&mut self, id: &Rc<str>, partitions: &PartitionSet) {
         let before = match partitions.is_empty() {
             true => self.targets.remove(id),
             false => self.targets.insert(id.clone(), partitions.clone()),

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use crate::coordinator::classic::{Answer, Caller, Context, Fault, Join};
+use crate::coordinator::classic::{Caller, ClassicAnswer, ClassicContext, ClassicRefusal, Join};
 use crate::coordinator::live::Coordinator;
-use crate::coordinator::modern::{Env, ErrorKind, Heartbeat, ModernState, Partitions};
-use crate::coordinator::record::Record;
+use crate::coordinator::modern::{Env, ErrorKind, Heartbeat, ModernState, PartitionSet};
+use crate::coordinator::record::GroupRecord;
 use crate::coordinator::tests::{
     Callers, GROUP, Host, apply, joining, member_of, subscribing, syncing,
 };
@@ -22,25 +22,25 @@ const SUBSCRIPTION: &[u8] = &[0, 0, 0, 0, 0, 1, 0, 1, b'a'];
 
 /// A member, as it knows itself. Its epoch is the generation if it uses the classic protocol.
 #[derive(Clone, Debug, Default)]
-struct Member {
+struct ModelMember {
     id: String,
     epoch: i32,
 }
 
-/// A coordinator with one group. Records wait until [`Rig::apply`] is called.
+/// A coordinator with one group. Records wait until [`RegistryRig::apply`] is called.
 #[derive(Default)]
-struct Rig {
+struct RegistryRig {
     host: Host,
-    members: BTreeMap<&'static str, Member>,
+    members: BTreeMap<&'static str, ModelMember>,
     callers: Callers<&'static str>,
     /// The last errors, by member.
     refused: BTreeMap<&'static str, String>,
 }
 
-impl Rig {
+impl RegistryRig {
     /// The catalog has one topic, "a", with four partitions.
-    fn new() -> Rig {
-        let mut rig = Rig::default();
+    fn new() -> RegistryRig {
+        let mut rig = RegistryRig::default();
         rig.host.catalog.set("a", 1, 4);
         rig
     }
@@ -48,7 +48,7 @@ impl Rig {
     fn ask(
         &mut self,
         name: &'static str,
-        ask: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>, Caller),
+        ask: impl FnOnce(&mut Coordinator, ClassicContext<'_>, &Env<'_>, Caller),
     ) {
         let caller = self.callers.add(name);
         self.refused.remove(name);
@@ -64,24 +64,24 @@ impl Rig {
         }
     }
 
-    fn told(&mut self, name: &'static str, answer: Answer) {
+    fn told(&mut self, name: &'static str, answer: ClassicAnswer) {
         let member = self.members.entry(name).or_default();
         let refused = match answer {
-            Answer::Join(joined) => {
+            ClassicAnswer::Join(joined) => {
                 (member.id, member.epoch) = (joined.member_id, joined.generation);
-                joined.fault.filter(|fault| *fault != Fault::MemberIdRequired).map(debug)
+                joined.fault.filter(|fault| *fault != ClassicRefusal::MemberIdRequired).map(debug)
             }
-            Answer::Heartbeat(Ok(beaten)) => {
+            ClassicAnswer::Heartbeat(Ok(beaten)) => {
                 member.epoch = beaten.member_epoch.max(0);
                 None
             }
-            Answer::Heartbeat(Err(error)) => Some(debug(error.kind)),
-            Answer::Sync(synced) => synced.err().map(debug),
-            Answer::Left(left) => left.into_iter().find_map(Result::err).map(debug),
-            Answer::Done => None,
+            ClassicAnswer::Heartbeat(Err(error)) => Some(debug(error.kind)),
+            ClassicAnswer::Sync(synced) => synced.err().map(debug),
+            ClassicAnswer::Left(left) => left.into_iter().find_map(Result::err).map(debug),
+            ClassicAnswer::Done => None,
         };
         if let Some(refused) = refused {
-            *member = Member::default();
+            *member = ModelMember::default();
             self.refused.insert(name, refused);
         }
     }
@@ -164,7 +164,7 @@ impl Rig {
     }
 
     /// The store, once all records so far are applied.
-    fn future(&self) -> Store {
+    fn future(&self) -> GroupStore {
         let mut store = self.host.store.clone();
         self.host.unapplied.iter().for_each(|batch| apply(&mut store, batch));
         store
@@ -180,7 +180,7 @@ impl Rig {
             Some(LiveGroup::Classic(group)) => {
                 assert_eq!(group.past.as_deref().cloned().unwrap_or_default(), modern);
                 let classic = future.and_then(|group| group.classic());
-                if group.state == crate::coordinator::classic::State::Empty {
+                if group.state == crate::coordinator::classic::ClassicGroupState::Empty {
                     let generation = classic.map_or(0, |state| state.generation);
                     assert_eq!(group.generation, generation);
                     assert!(classic.is_none_or(|state| state.members.is_empty()));
@@ -207,8 +207,8 @@ fn debug(what: impl std::fmt::Debug) -> String {
 }
 
 /// A group whose only member of the new protocol has left in epoch 2. That is applied.
-fn left() -> Rig {
-    let mut rig = Rig::new();
+fn left() -> RegistryRig {
+    let mut rig = RegistryRig::new();
     rig.beat("new", 0);
     rig.beat("new", -1);
     rig.apply_all();
@@ -244,7 +244,7 @@ fn after_a_classic_group_the_epochs_begin_anew() {
 
 #[test]
 fn members_that_have_left_both_protocols_do_not_return() {
-    let mut rig = Rig::new();
+    let mut rig = RegistryRig::new();
     rig.beat("new", 0);
     rig.join("old", false);
     rig.apply_all();
@@ -278,7 +278,7 @@ fn a_deleted_group_begins_anew_at_once() {
 #[test]
 fn who_only_asks_for_a_classic_id_changes_nothing() {
     for applied in [0, 1, 2] {
-        let mut rig = Rig::new();
+        let mut rig = RegistryRig::new();
         rig.beat("new", 0);
         rig.beat("new", -1);
         rig.apply(applied);
@@ -300,7 +300,7 @@ fn who_only_asks_for_a_classic_id_changes_nothing() {
 
 #[test]
 fn a_member_that_is_refused_changes_nothing() {
-    let mut rig = Rig::new();
+    let mut rig = RegistryRig::new();
     rig.join("old", false);
     rig.leave("old");
     let regex = Some("(");
@@ -308,7 +308,7 @@ fn a_member_that_is_refused_changes_nothing() {
         member_id: "new",
         rebalance_timeout_ms: Some(1000),
         subscribed_topic_regex: regex,
-        owned: Some(Partitions::EMPTY),
+        owned: Some(PartitionSet::EMPTY),
         ..Heartbeat::default()
     };
     rig.send("new", &wrong);
@@ -323,7 +323,7 @@ fn a_member_that_is_refused_changes_nothing() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum RegistryAction {
     Beat(&'static str),
     Depart(&'static str),
     Join(&'static str, bool),
@@ -335,50 +335,52 @@ enum Step {
     Apply(usize),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = RegistryAction> {
     let new = || prop::sample::select(vec!["new 1", "new 2"]);
     let old = || prop::sample::select(vec!["old 1", "old 2"]);
     prop_oneof![
-        4 => new().prop_map(Step::Beat),
-        3 => new().prop_map(Step::Depart),
-        4 => (old(), any::<bool>()).prop_map(|(name, asks)| Step::Join(name, asks)),
-        3 => old().prop_map(Step::Sync),
-        3 => old().prop_map(Step::Leave),
-        2 => Just(Step::Delete),
-        1 => Just(Step::Expire),
-        1 => (0..30u64).prop_map(Step::Wait),
-        3 => (1..4usize).prop_map(Step::Apply),
+        4 => new().prop_map(RegistryAction::Beat),
+        3 => new().prop_map(RegistryAction::Depart),
+        4 => (old(), any::<bool>()).prop_map(|(name, asks)| RegistryAction::Join(name, asks)),
+        3 => old().prop_map(RegistryAction::Sync),
+        3 => old().prop_map(RegistryAction::Leave),
+        2 => Just(RegistryAction::Delete),
+        1 => Just(RegistryAction::Expire),
+        1 => (0..30u64).prop_map(RegistryAction::Wait),
+        3 => (1..4usize).prop_map(RegistryAction::Apply),
     ]
 }
 
-impl Rig {
-    fn step(&mut self, step: Step) {
+impl RegistryRig {
+    fn step(&mut self, step: RegistryAction) {
         match step {
-            Step::Beat(name) => {
+            RegistryAction::Beat(name) => {
                 let epoch = self.members.get(name).map_or(0, |member| member.epoch);
                 self.beat(name, epoch);
             }
-            Step::Depart(name) => {
+            RegistryAction::Depart(name) => {
                 self.members.remove(name);
                 self.beat(name, -1);
             }
-            Step::Join(name, takes_id_first) => self.join(name, takes_id_first),
-            Step::Sync(name) => self.sync(name),
-            Step::Leave(name) => self.leave(name),
-            Step::Delete => self.delete(),
-            Step::Expire => {
+            RegistryAction::Join(name, takes_id_first) => self.join(name, takes_id_first),
+            RegistryAction::Sync(name) => self.sync(name),
+            RegistryAction::Leave(name) => self.leave(name),
+            RegistryAction::Delete => self.delete(),
+            RegistryAction::Expire => {
                 let is_unused = self.host.store.group(GROUP).is_some_and(|group| group.is_unused());
                 if is_unused && self.host.coordinator.group(GROUP).is_none() {
-                    let record =
-                        Record::OffsetsExpired { group: GROUP.to_owned(), offsets: Vec::new() };
+                    let record = GroupRecord::OffsetsExpired {
+                        group: GROUP.to_owned(),
+                        offsets: Vec::new(),
+                    };
                     self.host.coordinator.expire_offsets(record);
                     self.take();
                     // Until this is applied, a group without members may have its old state.
                     self.apply_all();
                 }
             }
-            Step::Wait(seconds) => self.wait(seconds),
-            Step::Apply(batches) => self.apply(batches),
+            RegistryAction::Wait(seconds) => self.wait(seconds),
+            RegistryAction::Apply(batches) => self.apply(batches),
         }
     }
 }
@@ -387,7 +389,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1024))]
     #[test]
     fn the_leader_has_what_the_store_will_have(steps in prop::collection::vec(step(), 1..60)) {
-        let mut rig = Rig::new();
+        let mut rig = RegistryRig::new();
         for step in steps {
             rig.step(step);
             rig.check();

@@ -11,7 +11,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Store, StoredGroup};
+use super::{GroupStore, StoredGroup};
 use crate::coordinator::record::CommittedOffset;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
 use hutong_protocol::model::ids::FirstKey;
@@ -25,7 +25,7 @@ pub type Staged = BTreeMap<FirstKey, Vec<(i64, CommittedOffset)>>;
 /// The partitions for which each producer has staged offsets. With this index, the end of a
 /// transaction needn't search all groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Index {
+pub(super) struct StagedIndex {
     /// The partitions, by producer id and consumer group. No set is empty.
     places: BTreeMap<(i64, String), BTreeSet<FirstKey>>,
     bytes: usize,
@@ -38,7 +38,7 @@ impl CommittedOffset {
     }
 }
 
-impl Index {
+impl StagedIndex {
     /// Indexes a staged offset. Returns whether the producer had none for this partition yet.
     fn add(&mut self, id: &str, key: FirstKey, staged: &(i64, CommittedOffset)) -> bool {
         let keys = self.places.entry((staged.0, id.to_owned())).or_default();
@@ -96,7 +96,7 @@ pub(super) fn encode(group: &StoredGroup, out: &mut Vec<u8>) {
     });
 }
 
-impl Store {
+impl GroupStore {
     /// About how much memory all staged offsets take. It is 0 only if there are none.
     pub fn staged_bytes(&self) -> usize {
         self.index.bytes

@@ -19,12 +19,12 @@ fn offsets(key: u32, offset: i64) -> Vec<(FirstKey, CommittedOffset)> {
     vec![(FirstKey(key), offset)]
 }
 
-fn staged(group: &str, producer_id: i64, key: u32, offset: i64) -> Record {
+fn staged(group: &str, producer_id: i64, key: u32, offset: i64) -> GroupRecord {
     let (group, offsets) = (group.to_owned(), offsets(key, offset));
-    Record::OffsetsStaged { group, producer_id, number: 9, offsets }
+    GroupRecord::OffsetsStaged { group, producer_id, number: 9, offsets }
 }
 
-fn encoded(store: &Store) -> Vec<u8> {
+fn encoded(store: &GroupStore) -> Vec<u8> {
     let mut bytes = Vec::new();
     store.encode(&mut bytes);
     bytes
@@ -41,7 +41,7 @@ struct Sent {
 /// All commits and deletions of offsets, for each consumer group and partition.
 type History = BTreeMap<(&'static str, u32), Vec<Sent>>;
 
-fn compare(store: &Store, history: &History) {
+fn compare(store: &GroupStore, history: &History) {
     let mut format = PLAIN;
     for ((id, key), sent) in history {
         let (group, key) = (store.group(id).cloned().unwrap_or_default(), FirstKey(*key));
@@ -54,7 +54,7 @@ fn compare(store: &Store, history: &History) {
     }
     assert!(store.groups().all(|(_, group)| !group.is_empty()));
     let bytes = encoded(store);
-    assert_eq!((bytes[0], Store::decode(&bytes).as_ref()), (format, Ok(store)));
+    assert_eq!((bytes[0], GroupStore::decode(&bytes).as_ref()), (format, Ok(store)));
 }
 
 proptest! {
@@ -62,18 +62,18 @@ proptest! {
     fn the_last_offset_that_was_sent_and_committed_counts(
         steps in prop::collection::vec((0..8, 0..2usize, 0..2u32, 0..3i64), 0..40),
     ) {
-        let (mut store, mut history) = (Store::default(), History::new());
+        let (mut store, mut history) = (GroupStore::default(), History::new());
         for (offset, (what, id, key, producer)) in (0..).zip(steps) {
             let group = GROUPS[id].to_owned();
             let sent = history.entry((GROUPS[id], key)).or_default();
             match what {
                 0 => {
-                    store.apply(Record::OffsetsCommitted { group, offsets: offsets(key, offset) });
+                    store.apply(GroupRecord::OffsetsCommitted { group, offsets: offsets(key, offset) });
                     sent.push(Sent { producer: None, offset: Some(offset) });
                 }
                 1 => {
                     let partitions = vec![FirstKey(key)];
-                    store.apply(Record::OffsetsDeleted { group, partitions });
+                    store.apply(GroupRecord::OffsetsDeleted { group, partitions });
                     sent.push(Sent { producer: None, offset: None });
                 }
                 2 => {
@@ -100,17 +100,17 @@ proptest! {
 
 #[test]
 fn a_deletion_of_the_group_that_was_under_way_leaves_a_transaction_whole() {
-    let mut store = Store::default();
-    store.apply(Record::OffsetsCommitted { group: "g".to_owned(), offsets: offsets(1, 5) });
+    let mut store = GroupStore::default();
+    store.apply(GroupRecord::OffsetsCommitted { group: "g".to_owned(), offsets: offsets(1, 5) });
     store.apply(staged("g", 7, 2, 6));
-    store.apply(Record::GroupDeleted { group: "g".to_owned() });
+    store.apply(GroupRecord::GroupDeleted { group: "g".to_owned() });
     store.end_transaction(7, true);
     assert_eq!(store.group("g").unwrap().offsets, offsets(2, 6).into_iter().collect());
 }
 
 #[test]
 fn bytes_stay_what_they_are() {
-    let (mut store, mut record) = (Store::default(), Vec::new());
+    let (mut store, mut record) = (GroupStore::default(), Vec::new());
     staged("g", 7, 2, 0).encode(&mut record);
     store.apply(staged("g", 7, 2, 0));
     let (one, key, offset) = (&[1, 0, 0, 0][..], &[2, 0, 0, 0][..], &[0; 25][..]);
@@ -126,7 +126,7 @@ proptest! {
     fn a_draft_has_the_store_as_it_was_whatever_changes_between_its_steps(
         changes in prop::collection::vec((0..6, 0..12, 0..3u32), 60),
     ) {
-        let (mut store, mut draft) = (Store::default(), None);
+        let (mut store, mut draft) = (GroupStore::default(), None);
         let (mut wanted, mut out) = (Vec::new(), Vec::new());
         for (at, (kind, group, key)) in changes.into_iter().enumerate() {
             if at == 25 {
@@ -138,7 +138,7 @@ proptest! {
                 draft.save(&store, &group);
             }
             match kind {
-                0 => store.apply(Record::GroupDeleted { group }),
+                0 => store.apply(GroupRecord::GroupDeleted { group }),
                 1 => store.apply(staged(&group, 7, key, at as i64)),
                 2 => drop(draft.take_if(|draft| draft.step(&store, 2, &mut out))),
                 3 => {
@@ -149,7 +149,7 @@ proptest! {
                     }
                     store.end_transaction(7, key > 0);
                 }
-                _ => store.apply(Record::OffsetsCommitted { group, offsets: offsets(key, 1) }),
+                _ => store.apply(GroupRecord::OffsetsCommitted { group, offsets: offsets(key, 1) }),
             }
         }
         prop_assert!(draft.is_none_or(|mut draft| draft.step(&store, usize::MAX, &mut out)));

@@ -1,6 +1,6 @@
 //! The scrub of a dense file: reads its blocks, and both copies of its directory and footer.
 
-use crate::dense::jobs::{Done, JobFiles, Progress};
+use crate::dense::jobs::{Done, JobFiles, TaskProgress};
 use crate::dense::{Block, Directory, Storage};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 
@@ -15,7 +15,7 @@ pub struct Check {
 
 /// The damage that a check has found in a dense file.
 #[derive(Debug)]
-pub struct Checked {
+pub struct FoundDamage {
     pub file: DenseId,
     pub rotten: Vec<(PartitionKey, Block)>,
     /// Whether a directory or a footer is damaged.
@@ -31,7 +31,11 @@ impl Check {
         Check { file, file_bytes, blocks: blocks.into_iter(), rotten: Vec::new() }
     }
 
-    pub(super) fn advance(&mut self, files: &mut JobFiles, storage: &mut dyn Storage) -> Progress {
+    pub(super) fn advance(
+        &mut self,
+        files: &mut JobFiles,
+        storage: &mut dyn Storage,
+    ) -> TaskProgress {
         let (group, file) = (files.group, self.file);
         if let Some(progress) = files.prepare(storage, self.blocks.as_slice().iter().copied()) {
             return progress;
@@ -40,7 +44,7 @@ impl Check {
             if files.reader.read(storage, group, key, block).is_err() {
                 self.rotten.push((key, block));
             }
-            return Progress::Bytes(block.bytes as usize);
+            return TaskProgress::Bytes(block.bytes as usize);
         }
         let directory = Directory::read(group, file, self.file_bytes, &mut |at, into| {
             storage.read(group, file, at, into).map_err(|failure| failure.to_string())
@@ -48,6 +52,6 @@ impl Check {
         let is_frail = !directory.is_ok_and(|directory| !directory.is_frail);
         let rotten = std::mem::take(&mut self.rotten);
         let has_bad_sector = files.reader.met_bad_sector;
-        Progress::Done(Done::Checked(Checked { file, rotten, is_frail, has_bad_sector }))
+        TaskProgress::Done(Done::Checked(FoundDamage { file, rotten, is_frail, has_bad_sector }))
     }
 }

@@ -11,7 +11,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::NewFile;
-use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
+use crate::dense::jobs::{Done, JobFiles, Stop, TaskProgress};
 use crate::dense::repair::DamagedBlock;
 use crate::dense::{Block, Cleaned, Storage};
 use hutong_protocol::model::ids::PartitionKey;
@@ -110,7 +110,11 @@ impl Give {
             .filter_map(|(batch_range, block)| Some((batch_range.key, (*block)?)))
     }
 
-    pub(super) fn advance(&mut self, files: &mut JobFiles, storage: &mut dyn Storage) -> Progress {
+    pub(super) fn advance(
+        &mut self,
+        files: &mut JobFiles,
+        storage: &mut dyn Storage,
+    ) -> TaskProgress {
         let next = self
             .batch_ranges
             .as_slice()
@@ -120,7 +124,7 @@ impl Give {
             return progress;
         }
         let Some((mut batch_range, block)) = self.batch_ranges.next() else {
-            return Progress::Done(Done::Given(std::mem::take(&mut self.given)));
+            return TaskProgress::Done(Done::Given(std::mem::take(&mut self.given)));
         };
         if let Some(block) = block {
             let Ok(batches) = files.reader.read(storage, files.group, batch_range.key, block)
@@ -134,18 +138,18 @@ impl Give {
                         damaged_block.salvaged_batches().into(),
                     ));
                 }
-                return Progress::Bytes(block.read_bytes());
+                return TaskProgress::Bytes(block.read_bytes());
             };
             batch_range.batches = Bytes::copy_from_slice(batches);
         }
         self.given.batch_ranges.push(batch_range);
-        Progress::Bytes(block.map_or(0, |block| block.read_bytes()))
+        TaskProgress::Bytes(block.map_or(0, |block| block.read_bytes()))
     }
 }
 
 /// The task that writes batch ranges from another node to a new dense file.
 #[derive(Debug)]
-pub struct Store {
+pub struct StoreRanges {
     pub batch_ranges: Vec<BatchRange>,
     /// Whether the batches replace larger blocks, so that the file may use the disk's reserve.
     pub frees_space: bool,
@@ -160,15 +164,15 @@ pub struct Store {
     stored: usize,
 }
 
-impl Store {
+impl StoreRanges {
     /// A task that writes `batch_ranges` to `output`. `cleaned` is the state of the partitions'
     /// compaction once they have these batches.
     pub fn new(
         output: NewFile,
         batch_ranges: Vec<BatchRange>,
         cleaned: Vec<(PartitionKey, Cleaned)>,
-    ) -> Store {
-        Store {
+    ) -> StoreRanges {
+        StoreRanges {
             batch_ranges,
             frees_space: false,
             damaged_blocks: BTreeMap::new(),
@@ -201,16 +205,16 @@ impl Store {
         &mut self,
         files: &mut JobFiles,
         storage: &mut dyn Storage,
-    ) -> Result<Progress, Stop> {
+    ) -> Result<TaskProgress, Stop> {
         if let Some((at, block)) = self.damaged_blocks.pop_last() {
             self.fill_from(
                 at,
                 DamagedBlock::read(storage, files.group, self.batch_ranges[at].key, block),
             );
-            return Ok(Progress::Bytes(block.read_bytes()));
+            return Ok(TaskProgress::Bytes(block.read_bytes()));
         }
         if self.batch_ranges.is_empty() {
-            return Ok(Progress::Done(Done::Stored));
+            return Ok(TaskProgress::Done(Done::Stored));
         }
         let Some(writer) = &mut files.writer else {
             let bytes =
@@ -219,7 +223,7 @@ impl Store {
         };
         let Some(batch_range) = self.batch_ranges.get(self.stored) else {
             files.finish(storage, std::mem::take(&mut self.cleaned))?;
-            return Ok(Progress::Done(Done::Stored));
+            return Ok(TaskProgress::Done(Done::Stored));
         };
         self.stored += 1;
         let offsets = batch_range.offsets.clone();
@@ -233,6 +237,6 @@ impl Store {
         // Batches that arrived separately stay in separate blocks, since the sending node may have
         // kept them apart because of their age.
         writer.cut(storage)?;
-        Ok(Progress::Bytes(batch_range.batches.len()))
+        Ok(TaskProgress::Bytes(batch_range.batches.len()))
     }
 }

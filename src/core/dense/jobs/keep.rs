@@ -11,8 +11,8 @@ use crate::dense::dead_extents::{DeadExtents, Erasure, RunSpan};
 use crate::dense::gather::{Gather, SweptBlock};
 use crate::dense::jobs::settle::{SettleProgress, Stretch};
 use crate::dense::jobs::settler::Settler;
-use crate::dense::jobs::walk::{Met, Visited, Walk};
-use crate::dense::jobs::{Done, JobFiles, NewFile, Progress, Stop};
+use crate::dense::jobs::walk::{JournalWalk, Met, Visited};
+use crate::dense::jobs::{Done, JobFiles, NewFile, Stop, TaskProgress};
 use crate::dense::outline::Run;
 use crate::dense::{Block, Class, Directory, Storage};
 use crate::journal::buffer::align_up;
@@ -33,7 +33,7 @@ pub struct Keep {
     file: DenseId,
     /// Whether the segment must still be read from the disk to find its runs.
     is_reading: bool,
-    walk: Option<Walk>,
+    walk: Option<JournalWalk>,
     /// The end of the new file. It is set once the task has decided which runs stay in the segment.
     staying: Option<FileEnd>,
     /// Reads the blocks that are copied out of the segment.
@@ -112,7 +112,7 @@ impl Keep {
         &mut self,
         job_files: &mut JobFiles,
         storage: &mut dyn Storage,
-    ) -> Result<Progress, Stop> {
+    ) -> Result<TaskProgress, Stop> {
         if self.is_reading {
             return self.read_entry(job_files.group, storage);
         }
@@ -123,7 +123,7 @@ impl Keep {
             job_files.writer.as_mut().zip(self.leaving.next())
         {
             writer.add(storage, key, block.first..block.next, &batches, block.max_timestamp)?;
-            return Ok(Progress::Bytes(batches.len()));
+            return Ok(TaskProgress::Bytes(batches.len()));
         }
         let Some(FileEnd { lists: mut end, mut directory }) = self.staying.take() else {
             return Ok(self.divide());
@@ -136,13 +136,13 @@ impl Keep {
             end.extend(directory.encode(group));
             directory.file_bytes = segment_bytes + end.len() as u64;
             if let Err(why) = storage.keep(group, self.segment(), self.file, &end) {
-                return Ok(Progress::Done(Done::Unkept(Some(why))));
+                return Ok(TaskProgress::Done(Done::Unkept(Some(why))));
             }
             job_files.files.push(directory);
         }
         let reached = Position(until.0 + SEGMENT_HEADER_BYTES);
         let settlers = std::mem::take(&mut self.settlers);
-        Ok(Progress::Done(Done::Settled(SettleProgress {
+        Ok(TaskProgress::Done(Done::Settled(SettleProgress {
             reached,
             settlers,
             ..SettleProgress::default()
@@ -150,7 +150,7 @@ impl Keep {
     }
 
     /// Decides which runs stay in the segment, and which are copied to a file of their own.
-    fn divide(&mut self) -> Progress {
+    fn divide(&mut self) -> TaskProgress {
         let Stretch { segment_bytes, memory_bytes, .. } = self.stretch;
         let (mut runs, compacted) = (std::mem::take(&mut self.runs), &self.compacted);
         runs.sort_unstable_by_key(|run| run.at);
@@ -179,7 +179,7 @@ impl Keep {
         let class = match runs.iter().map(|run| compacted.erasure(run)).max().unwrap_or_default() {
             // Runs of a topic with `max.compaction.lag.ms` couldn't be copied out. Keeping the
             // segment would leave their old values on the disk for too long.
-            Erasure::ByDeadline => return Progress::Done(Done::Unkept(None)),
+            Erasure::ByDeadline => return TaskProgress::Done(Done::Unkept(None)),
             Erasure::InSpareTime => Class::SegmentWithCompacted,
             Erasure::Never => Class::Segment,
         };
@@ -192,7 +192,7 @@ impl Keep {
         let (lists, blocks) = self.list_blocks(runs);
         let directory = Directory { dead_extents, ..Directory::new(self.file, class, blocks) };
         self.staying = Some(FileEnd { lists, directory });
-        Progress::Bytes(0)
+        TaskProgress::Bytes(0)
     }
 
     /// Does the next read of the runs that are copied out of the segment. After the last read,
@@ -202,14 +202,14 @@ impl Keep {
         mut sweep: Gather,
         job_files: &mut JobFiles,
         storage: &mut dyn Storage,
-    ) -> Result<Progress, Stop> {
+    ) -> Result<TaskProgress, Stop> {
         if let Some(read) = sweep.next_read() {
             let mut bytes = vec![0; read.bytes];
             if storage.read_journal(job_files.group, self.segment(), read.at, &mut bytes).is_ok() {
                 sweep.fill(&read, &bytes);
             }
             self.sweep = Some(sweep);
-            return Ok(Progress::Bytes(read.bytes));
+            return Ok(TaskProgress::Bytes(read.bytes));
         }
         let blocks = sweep.finish().map(|SweptBlock { key, block, batches }| {
             Some(LeavingBlock { key, block, batches: batches? })
@@ -218,7 +218,7 @@ impl Keep {
         let (Some(blocks), Some((_, file))) = (blocks, self.compacted.copied) else {
             // A run is damaged. The job that then copies the whole segment reports the damage, so
             // that it is repaired.
-            return Ok(Progress::Done(Done::Unkept(None)));
+            return Ok(TaskProgress::Done(Done::Unkept(None)));
         };
         let bytes = bytes_of(blocks.iter().map(|leaving| &leaving.block));
         self.leaving = blocks.into_iter();
@@ -230,10 +230,10 @@ impl Keep {
         &mut self,
         group: RaftGroupId,
         storage: &mut dyn Storage,
-    ) -> Result<Progress, Stop> {
+    ) -> Result<TaskProgress, Stop> {
         let Stretch { until, limit, term, segment_bytes, memory_bytes, .. } = self.stretch;
         let first = Position(until.0 - segment_bytes + SEGMENT_HEADER_BYTES);
-        let begin = || Walk::new(group, segment_bytes, first..limit, term, &self.settlers);
+        let begin = || JournalWalk::new(group, segment_bytes, first..limit, term, &self.settlers);
         let walk = self.walk.get_or_insert_with(begin);
         // A segment that is damaged or has too many runs is copied instead. The copying job reports
         // damage, and its memory doesn't grow with the segment.
@@ -241,7 +241,7 @@ impl Keep {
         let (Met::Entry(Visited { entry, is_proven, .. }), true) =
             (walk.step(storage, &self.settlers)?, fits)
         else {
-            return Ok(Progress::Done(Done::Unkept(None)));
+            return Ok(TaskProgress::Done(Done::Unkept(None)));
         };
         let (position, end) = (entry.header.position, entry.end());
         if position < until {
@@ -250,7 +250,7 @@ impl Keep {
             self.is_reading = false;
             self.walk = None;
         }
-        Ok(Progress::Bytes((end.0 - position.0) as usize))
+        Ok(TaskProgress::Bytes((end.0 - position.0) as usize))
     }
 
     /// Groups a segment's `runs` into scattered blocks, and advances each partition's settled

@@ -18,7 +18,7 @@ use std::ops::Range;
 
 use crate::dense::cached::{CachedBlocks, WithCache};
 use crate::dense::reader::BlockReader;
-use crate::dense::writer::Writer;
+use crate::dense::writer::DenseWriter;
 use crate::dense::{Block, Class, Cleaned, Directory, Storage};
 use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::lent::LentEntries;
@@ -35,7 +35,7 @@ pub struct NewFile {
     pub class: Class,
 }
 
-/// One call of `Job::step` returns once it has processed this many bytes.
+/// One call of `DenseJob::step` returns once it has processed this many bytes.
 const STEP_BYTES: usize = READ_CHUNK_BYTES / 2;
 /// Each block or run counts towards `STEP_BYTES` with at least this many bytes, so that a step over
 /// many tiny ones still ends soon.
@@ -53,7 +53,7 @@ pub enum JobSlot {
 
 /// A job on the files of one group.
 #[derive(Debug)]
-pub struct Job {
+pub struct DenseJob {
     pub group: RaftGroupId,
     /// Whether the job gets a large share of the disk, even if that slows producers down.
     pub is_urgent: bool,
@@ -75,7 +75,7 @@ pub enum Task {
     Check(check::Check),
     Erase(erase::Erase),
     Give(copy::Give),
-    Store(copy::Store),
+    Store(copy::StoreRanges),
     Pack(pack::Pack),
 }
 
@@ -138,7 +138,7 @@ pub enum Done {
         /// The old files that the round of compaction has yet to read.
         still_reads: BTreeSet<DenseId>,
     },
-    Checked(check::Checked),
+    Checked(check::FoundDamage),
     Erased(erase::Erased),
     Given(copy::Given),
     Stored,
@@ -166,25 +166,25 @@ struct JobFiles {
     group: RaftGroupId,
     cluster_tag: ClusterTag,
     reader: BlockReader,
-    writer: Option<Writer>,
+    writer: Option<DenseWriter>,
     files: Vec<Directory>,
 }
 
 /// The result of one small part of a task's work.
-enum Progress {
+enum TaskProgress {
     /// The task has read or written this many bytes, and goes on.
     Bytes(usize),
     Done(Done),
 }
 
-impl Job {
+impl DenseJob {
     /// A job that hasn't begun. It may use `memory_bytes` to put scattered blocks together.
-    pub fn new(group: RaftGroupId, task: Task, is_urgent: bool, memory_bytes: usize) -> Job {
+    pub fn new(group: RaftGroupId, task: Task, is_urgent: bool, memory_bytes: usize) -> DenseJob {
         // A job that builds a pack holds all its blocks in memory anyway, so its reader may use the
         // pack's size instead of `memory_bytes`.
         let reader =
             BlockReader::new(if let Task::Pack(pack) = &task { pack.bytes } else { memory_bytes });
-        Job {
+        DenseJob {
             group,
             is_urgent,
             outranks_producers: false,
@@ -249,8 +249,8 @@ impl Job {
                 Task::Pack(task) => task.advance(job_files, storage),
             };
             match progress {
-                Ok(Progress::Bytes(more)) => bytes += more.max(ITEM_BYTES_MIN),
-                Ok(Progress::Done(done)) => break Ok(done),
+                Ok(TaskProgress::Bytes(more)) => bytes += more.max(ITEM_BYTES_MIN),
+                Ok(TaskProgress::Done(done)) => break Ok(done),
                 Err(stop) => break Err(stop),
             }
             if bytes >= STEP_BYTES {
@@ -272,8 +272,8 @@ impl JobFiles {
         &mut self,
         storage: &mut dyn Storage,
         next: impl Iterator<Item = (PartitionKey, Block)>,
-    ) -> Option<Progress> {
-        self.reader.prepare(storage, self.group, next).map(Progress::Bytes)
+    ) -> Option<TaskProgress> {
+        self.reader.prepare(storage, self.group, next).map(TaskProgress::Bytes)
     }
 
     fn create(
@@ -282,10 +282,10 @@ impl JobFiles {
         NewFile { file, class }: NewFile,
         bytes: u64,
         frees_space: bool,
-    ) -> Result<Progress, Stop> {
-        self.writer = Some(Writer::new(self.group, file, class).tagged(self.cluster_tag));
+    ) -> Result<TaskProgress, Stop> {
+        self.writer = Some(DenseWriter::new(self.group, file, class).tagged(self.cluster_tag));
         storage.create(self.group, file, bytes, frees_space)?;
-        Ok(Progress::Bytes(0))
+        Ok(TaskProgress::Bytes(0))
     }
 
     fn finish(

@@ -10,8 +10,8 @@ use rustc_hash::FxHashSet;
 
 use super::NewFile;
 use crate::dense::jobs::settler::Settler;
-use crate::dense::jobs::walk::{Cursor, Met, Visited, Walk};
-use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
+use crate::dense::jobs::walk::{EntryCursor, JournalWalk, Met, Visited};
+use crate::dense::jobs::{Done, JobFiles, Stop, TaskProgress};
 use crate::dense::outline::Run;
 use crate::dense::{Class, Storage};
 use hutong_protocol::limits::{DAMAGED_PLACES_MAX, ENTRY_ALIGN_BYTES};
@@ -68,10 +68,10 @@ pub struct Settle {
     pub looks_behind_damage: bool,
     /// The file for each class.
     files: [DenseId; 3],
-    walk: Option<Walk>,
-    stage: Stage,
+    walk: Option<JournalWalk>,
+    stage: SettleStage,
     /// The start of the damaged part of the journal that the job is crossing, if any.
-    hole: Option<Cursor>,
+    hole: Option<EntryCursor>,
     /// When the entry after the last damaged part was appended, in milliseconds since 1970. The
     /// lost records are taken to be that old.
     lost_until_ms: i64,
@@ -82,7 +82,7 @@ pub struct Settle {
 }
 
 #[derive(Debug)]
-enum Stage {
+enum SettleStage {
     Gathering,
     /// Damage has stopped the settling. The job reads on to list all later damage, so that all of
     /// it can be given up as lost at once.
@@ -116,7 +116,7 @@ impl Settle {
             lasting_holes: None,
             looks_behind_damage: false,
             walk: None,
-            stage: Stage::Gathering,
+            stage: SettleStage::Gathering,
             hole: None,
             lost_until_ms: i64::MIN,
             progress: SettleProgress { reached: stretch.from, ..SettleProgress::default() },
@@ -129,15 +129,15 @@ impl Settle {
         &mut self,
         job_files: &mut JobFiles,
         storage: &mut dyn Storage,
-    ) -> Result<Progress, Stop> {
-        if !matches!(self.stage, Stage::Writing) {
+    ) -> Result<TaskProgress, Stop> {
+        if !matches!(self.stage, SettleStage::Writing) {
             return self.read_entry(job_files.group, storage);
         }
         let Some(run) = self.runs.last() else {
             self.data.clear();
             storage.swap_memory(&mut self.data);
             self.progress.settlers = std::mem::take(&mut self.settlers);
-            return Ok(Progress::Done(Done::Settled(std::mem::take(&mut self.progress))));
+            return Ok(TaskProgress::Done(Done::Settled(std::mem::take(&mut self.progress))));
         };
         let class = run.class;
         let Some(writer) = &mut job_files.writer else {
@@ -152,18 +152,18 @@ impl Settle {
         if self.runs.last().is_none_or(|next| next.class != class) {
             job_files.finish(storage, Vec::new())?;
         }
-        Ok(Progress::Bytes(batches.len()))
+        Ok(TaskProgress::Bytes(batches.len()))
     }
 
     fn read_entry(
         &mut self,
         group: RaftGroupId,
         storage: &mut dyn Storage,
-    ) -> Result<Progress, Stop> {
+    ) -> Result<TaskProgress, Stop> {
         let Stretch { from, limit, term, segment_bytes, .. } = self.stretch;
         let mut walk = self.walk.take().unwrap_or_else(|| {
             storage.swap_memory(&mut self.data);
-            Walk::new(group, segment_bytes, from..limit, term, &self.settlers)
+            JournalWalk::new(group, segment_bytes, from..limit, term, &self.settlers)
         });
         let (goes_on, bytes) = match walk.step(storage, &self.settlers)? {
             Met::Entry(visited) => (self.visit(&visited), visited.entry.used_bytes()),
@@ -177,11 +177,11 @@ impl Settle {
         };
         if goes_on && walk.cursor.position < limit {
             self.walk = Some(walk);
-            return Ok(Progress::Bytes(bytes.max(ENTRY_ALIGN_BYTES)));
+            return Ok(TaskProgress::Bytes(bytes.max(ENTRY_ALIGN_BYTES)));
         }
-        match std::mem::replace(&mut self.stage, Stage::Writing) {
-            Stage::Gathering => self.progress.damage = self.hole.map(Cursor::into_pair),
-            Stage::Counting(unseen) if goes_on && self.hole.is_none() => {
+        match std::mem::replace(&mut self.stage, SettleStage::Writing) {
+            SettleStage::Gathering => self.progress.damage = self.hole.map(EntryCursor::into_pair),
+            SettleStage::Counting(unseen) if goes_on && self.hole.is_none() => {
                 for index in unseen {
                     self.settlers[index].has_none_before(limit);
                 }
@@ -197,7 +197,7 @@ impl Settle {
         self.progress.met_bad_sector = walk.met_bad_sector;
         self.runs
             .sort_unstable_by_key(|run| std::cmp::Reverse((run.class, run.key, run.data.start)));
-        Ok(Progress::Bytes(size_of_val(&self.runs[..])))
+        Ok(TaskProgress::Bytes(size_of_val(&self.runs[..])))
     }
 
     /// Handles the next journal entry. Returns whether the job should read another one.
@@ -211,11 +211,11 @@ impl Settle {
                 self.lasting_holes.iter().flatten().any(|hole| *hole == (start..position));
             match self.stage {
                 _ if is_lasting => self.lost_until_ms = visited.entry.header.appended_at.0,
-                Stage::Gathering => {
-                    self.stage = Stage::Scouting;
+                SettleStage::Gathering => {
+                    self.stage = SettleStage::Scouting;
                     self.progress.damage = Some(damage.into_pair());
                 }
-                Stage::Counting(_) => return false,
+                SettleStage::Counting(_) => return false,
                 _ => {}
             }
             self.progress.holes.push(start..position);
@@ -224,23 +224,23 @@ impl Settle {
         let is_full = self.data.len() + size_of_val(&self.runs[..]) >= memory_bytes;
         let is_last = visited.is_proven && (position >= until || end >= limit || is_full);
         match &mut self.stage {
-            Stage::Gathering if is_last => {
+            SettleStage::Gathering if is_last => {
                 self.progress.reached = position;
                 if self.progress.holes.is_empty() {
                     return false;
                 }
                 let unseen = (0..self.settlers.len()).filter(|at| self.settlers[*at].has_more());
-                self.stage = Stage::Counting(unseen.collect());
+                self.stage = SettleStage::Counting(unseen.collect());
                 self.visit(visited)
             }
-            Stage::Gathering => {
+            SettleStage::Gathering => {
                 if visited.has_records {
                     self.progress.reached = position;
                 }
                 self.gather(visited);
                 true
             }
-            Stage::Counting(unseen) => {
+            SettleStage::Counting(unseen) => {
                 for (run, _) in Run::all_of(&visited.entry, 0) {
                     if let Some(&at) = visited.by_key.get(&run.key)
                         && run.offsets.end > self.settlers[at].next
@@ -251,7 +251,7 @@ impl Settle {
                 }
                 !unseen.is_empty()
             }
-            Stage::LookingBehind(unseen) => {
+            SettleStage::LookingBehind(unseen) => {
                 for (run, _) in Run::all_of(&visited.entry, 0) {
                     if let Some(&at) = visited.by_key.get(&run.key)
                         && run.offsets.end > self.settlers[at].copy_from
@@ -262,17 +262,17 @@ impl Settle {
                 }
                 !unseen.is_empty()
             }
-            Stage::Scouting | Stage::Writing => true,
+            SettleStage::Scouting | SettleStage::Writing => true,
         }
     }
 
     /// Stops the settling at the first damage, and begins to search for each partition's next run
     /// after it.
-    fn look_behind(&mut self, damage: Cursor) {
-        if matches!(self.stage, Stage::Gathering) {
+    fn look_behind(&mut self, damage: EntryCursor) {
+        if matches!(self.stage, SettleStage::Gathering) {
             let all = 0..self.settlers.len();
             let unseen = all.filter(|at| self.settlers[*at].has_more_to_copy());
-            self.stage = Stage::LookingBehind(unseen.collect());
+            self.stage = SettleStage::LookingBehind(unseen.collect());
             self.progress.damage = Some(damage.into_pair());
         }
     }

@@ -23,13 +23,13 @@ use hutong_protocol::model::position::{Position, Term};
 
 /// A job's reader of the journal, with its current position.
 #[derive(Debug)]
-pub(super) struct Walk {
+pub(super) struct JournalWalk {
     window: Window,
     /// The term of the last committed entry. No earlier entry of that term can be stale.
     term: Term,
     by_key: FxHashMap<PartitionKey, usize>,
     /// Where the next entry is expected.
-    pub cursor: Cursor,
+    pub cursor: EntryCursor,
     /// The position of the stale entry that the last step has found at the cursor.
     stale: Option<Position>,
     /// Whether the disk has failed to read a sector.
@@ -38,13 +38,13 @@ pub(super) struct Walk {
 
 /// A position in the journal at which an entry is expected.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Cursor {
+pub(super) struct EntryCursor {
     pub position: Position,
     /// The checksum of the entry before. It is unknown at the start, and after damage.
     pub previous_crc: Option<u32>,
 }
 
-impl Cursor {
+impl EntryCursor {
     /// The cursor's journal position, and the checksum of the entry before it. The repair of the
     /// journal takes this pair to locate a damaged entry.
     pub fn into_pair(self) -> (Position, Option<u32>) {
@@ -72,7 +72,7 @@ pub(super) struct Visited<'a> {
     pub by_key: &'a FxHashMap<PartitionKey, usize>,
 }
 
-impl Walk {
+impl JournalWalk {
     /// Prepares to read the journal entries within `positions`. The caller must not reorder
     /// `settlers` afterwards, since partitions are looked up by their index in it.
     pub fn new(
@@ -81,12 +81,12 @@ impl Walk {
         positions: Range<Position>,
         term: Term,
         settlers: &[Settler],
-    ) -> Walk {
-        Walk {
+    ) -> JournalWalk {
+        JournalWalk {
             window: Window::new(group, segment_bytes, positions.end),
             term,
             by_key: settlers.iter().enumerate().map(|(at, settler)| (settler.key, at)).collect(),
-            cursor: Cursor { position: positions.start, previous_crc: None },
+            cursor: EntryCursor { position: positions.start, previous_crc: None },
             stale: None,
             met_bad_sector: false,
         }
@@ -98,7 +98,7 @@ impl Walk {
         storage: &mut dyn Storage,
         settlers: &[Settler],
     ) -> Result<Met<'_>, IoFailure> {
-        let Cursor { position: at, previous_crc: crc } = self.cursor;
+        let EntryCursor { position: at, previous_crc: crc } = self.cursor;
         let stale = self.stale.take();
         let mut source = Segments { storage, met_bad_sector: &mut self.met_bad_sector };
         let failed = |failed: Unreadable| IoFailure::Failed(failed.problem);
@@ -123,7 +123,7 @@ impl Walk {
             self.stale = Some(entry.header.position);
             return Ok(Met::Stale);
         }
-        self.cursor = Cursor { position: entry.end(), previous_crc: Some(entry.crc) };
+        self.cursor = EntryCursor { position: entry.end(), previous_crc: Some(entry.crc) };
         let has_records = is_verified.is_some();
         let is_proven = has_records || entry.header.term == self.term;
         Ok(Met::Entry(Visited { entry, has_records, is_proven, by_key: &self.by_key }))

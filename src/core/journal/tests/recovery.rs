@@ -4,7 +4,7 @@
 use super::super::format::{ENTRY_HEADER_BYTES, Entry, RUN_BYTES, SegmentHeader};
 use super::super::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
 use super::super::{Appended, Blocked, Journal, JournalTail};
-use super::rig::{Disk, GROUP, NODE, Rig, START};
+use super::rig::{Disk, GROUP, JournalRig, NODE, START};
 use hutong_protocol::limits::SEGMENT_BYTES_MIN;
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::position::{LogIndex, Position, Term};
@@ -30,9 +30,9 @@ impl Disk {
     }
 }
 
-impl Rig {
-    fn new() -> Rig {
-        Rig::with_segments_of(SEGMENT_BYTES)
+impl JournalRig {
+    fn new() -> JournalRig {
+        JournalRig::with_segments_of(SEGMENT_BYTES)
     }
 
     /// The sizes of the writes under way.
@@ -60,7 +60,7 @@ fn indexes(range: std::ops::RangeInclusive<u64>) -> Vec<LogIndex> {
 
 #[test]
 fn a_new_journal_has_nothing() {
-    let (recovered, seen) = Rig::new().disk.recover().unwrap();
+    let (recovered, seen) = JournalRig::new().disk.recover().unwrap();
     assert_eq!(seen, []);
     assert_eq!(recovered.tail, JournalTail { append: START, last_crc: 0 });
     assert_eq!(recovered.cut, None);
@@ -68,7 +68,7 @@ fn a_new_journal_has_nothing() {
 
 #[test]
 fn all_that_was_flushed_comes_back_in_order_and_across_segments() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     for _ in 0..9 {
         rig.append_flushed(9 << 20);
     }
@@ -81,7 +81,7 @@ fn all_that_was_flushed_comes_back_in_order_and_across_segments() {
 
 #[test]
 fn what_waits_for_a_write_is_the_next_one() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     (0..11).for_each(|_| _ = rig.append(10));
     assert_eq!(rig.write_bytes(), [4096], "the others wait for it");
     rig.complete(0);
@@ -100,7 +100,7 @@ fn what_waits_for_a_write_is_the_next_one() {
 
 #[test]
 fn large_entries_are_not_copied_to_go_together() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     (0..12).for_each(|_| _ = rig.append(200 << 10));
     (0..4).for_each(|_| rig.complete(0));
     assert_eq!(rig.writes.len(), 8);
@@ -111,7 +111,7 @@ fn large_entries_are_not_copied_to_go_together() {
 /// on disk.
 #[test]
 fn entries_in_flight_are_bounded() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     let mut completed = 0;
     while completed < 500 {
         (0..70).for_each(|_| _ = rig.append(10));
@@ -124,7 +124,7 @@ fn entries_in_flight_are_bounded() {
 
 #[test]
 fn what_waits_in_memory_for_a_disk_is_bounded() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     while rig.journal.room(4 << 20).is_ok() {
         rig.append((4 << 20) - 4096);
     }
@@ -136,7 +136,7 @@ fn what_waits_in_memory_for_a_disk_is_bounded() {
 
 #[test]
 fn a_tail_torn_while_later_writes_got_through_is_cut() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     rig.append_flushed(100);
     let torn = rig.append(100);
     rig.append(64 << 10);
@@ -150,7 +150,7 @@ fn a_tail_torn_while_later_writes_got_through_is_cut() {
 
 #[test]
 fn damage_before_a_later_flushed_entry_is_refused_and_named() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     rig.append_flushed(100);
     let damaged = rig.append_flushed(100);
     rig.append_flushed(100);
@@ -165,7 +165,7 @@ fn damage_before_a_later_flushed_entry_is_refused_and_named() {
 
 #[test]
 fn lost_segments_in_the_middle_are_refused_and_named() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     let mut bad = None;
     for _ in 0..14 {
         let position = rig.append_flushed(15 << 20);
@@ -186,7 +186,7 @@ fn lost_segments_in_the_middle_are_refused_and_named() {
 
 #[test]
 fn space_made_ahead_is_not_read_through() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     rig.append_flushed(100);
     for segment in (rig.disk.segments().len() as u64..40).map(SegmentId) {
         let group = GROUP;
@@ -204,7 +204,7 @@ fn space_made_ahead_is_not_read_through() {
 
 #[test]
 fn what_a_cut_left_behind_does_not_come_back() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     rig.append_flushed(100);
     rig.append(100);
     rig.append(64 << 10);
@@ -213,7 +213,7 @@ fn what_a_cut_left_behind_does_not_come_back() {
 
     // After the restart, a new entry replaces the lost one. The old entry after it is still intact
     // on disk.
-    let mut next = Rig::new();
+    let mut next = JournalRig::new();
     next.disk = rig.disk.clone();
     next.journal = Journal::new(GROUP, NODE, recovered.segments, recovered.tail, 1 << 20);
     next.index = 1;
@@ -225,7 +225,7 @@ fn what_a_cut_left_behind_does_not_come_back() {
 
 #[test]
 fn what_was_truncated_at_a_segments_end_does_not_come_back() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     rig.fill_segment_but(2);
     let (end, crc) = (rig.journal.append_position(), rig.journal.last_crc);
     let last = rig.index;
@@ -252,7 +252,7 @@ fn what_was_truncated_at_a_segments_end_does_not_come_back() {
 
 #[test]
 fn what_closes_a_segment_is_one_of_the_writes_in_flight() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     // Each of these entries has 17 blocks, and the last one doesn't fit.
     rig.fill_segment_but(8 * 17);
     (0..7).for_each(|_| _ = rig.append(64 << 10));
@@ -273,7 +273,7 @@ fn what_closes_a_segment_is_one_of_the_writes_in_flight() {
 
 #[test]
 fn a_missing_segment_is_named() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     for _ in 0..9 {
         rig.append_flushed(9 << 20);
     }
@@ -284,7 +284,7 @@ fn a_missing_segment_is_named() {
 
 #[test]
 fn every_flipped_byte_of_an_entry_is_seen() {
-    let mut rig = Rig::new();
+    let mut rig = JournalRig::new();
     let position = rig.append_flushed(300);
     let bytes = rig.journal.recent(position).unwrap().buffer.bytes().to_vec();
     let end = 80 + 40 + 300;
@@ -299,9 +299,9 @@ fn every_flipped_byte_of_an_entry_is_seen() {
 
 #[test]
 fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
-    let mut theirs = Rig::new();
+    let mut theirs = JournalRig::new();
     let positions: Vec<Position> = (0..10).map(|_| theirs.append_flushed(9 << 20)).collect();
-    let mut ours = Rig::new();
+    let mut ours = JournalRig::new();
     for _ in 0..3 {
         ours.append_flushed(100);
     }
@@ -327,12 +327,13 @@ fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
     assert_eq!(ours.journal.flush_position(), theirs.journal.flush_position());
     assert!(ours.journal.first_recent().is_none());
     // Both journals must append the next entry at the same position, with the same bytes.
-    let run = |rig: &mut Rig| {
+    let run = |rig: &mut JournalRig| {
         rig.index = 10;
         rig.append_flushed(500)
     };
     let (here, there) = (run(&mut ours), run(&mut theirs));
     assert_eq!(here, there);
-    let entry = |rig: &Rig| rig.journal.recent(here).expect("it is new").buffer.bytes().to_vec();
+    let entry =
+        |rig: &JournalRig| rig.journal.recent(here).expect("it is new").buffer.bytes().to_vec();
     assert_eq!(entry(&ours), entry(&theirs));
 }

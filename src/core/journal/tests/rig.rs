@@ -57,7 +57,7 @@ impl SegmentSource for Disk {
 }
 
 /// A journal with its disk. Writes wait in `writes` until a test completes them.
-pub struct Rig {
+pub struct JournalRig {
     pub journal: Journal,
     pub disk: Disk,
     pub writes: Vec<(WriteId, SegmentId, u64, Buffer)>,
@@ -67,14 +67,15 @@ pub struct Rig {
     pub removed: Vec<SegmentId>,
 }
 
-impl Rig {
-    pub fn with_segments_of(segment_bytes: u64) -> Rig {
+impl JournalRig {
+    pub fn with_segments_of(segment_bytes: u64) -> JournalRig {
         let segments = Segments::new(segment_bytes, SegmentId(0), SegmentId(0));
         let tail = JournalTail { append: START, last_crc: 0 };
         let mut journal = Journal::new(GROUP, NODE, segments, tail, 1 << 20);
         journal.prepare_segments();
         let (disk, writes, entries, removed) = Default::default();
-        let mut rig = Rig { journal, disk, writes, index: 0, term: Term(1), entries, removed };
+        let mut rig =
+            JournalRig { journal, disk, writes, index: 0, term: Term(1), entries, removed };
         rig.carry();
         rig
     }

@@ -3,7 +3,7 @@
 use super::super::recovery::{Chain, JournalFiles, recover};
 use super::super::salvage::Salvage;
 use super::super::tail::{Sign, damaged_tail};
-use super::rig::{Disk, GROUP, NODE, Rig, START};
+use super::rig::{Disk, GROUP, JournalRig, NODE, START};
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::position::Position;
 
@@ -24,8 +24,8 @@ fn sign(disk: &mut Disk) -> Option<Sign> {
 }
 
 /// A journal that was written over `old` bytes, and the position of its last entry.
-fn written_over(old: u8, last_bytes: u32) -> (Rig, Position) {
-    let mut rig = Rig::with_segments_of(SEGMENT_BYTES);
+fn written_over(old: u8, last_bytes: u32) -> (JournalRig, Position) {
+    let mut rig = JournalRig::with_segments_of(SEGMENT_BYTES);
     rig.disk.write(SegmentId(0), START.0, &vec![old; (SEGMENT_BYTES - START.0) as usize]);
     rig.append_flushed(100);
     let last = rig.append_flushed(last_bytes);

@@ -3,7 +3,7 @@
 //! A snapshot is the list of changes that lead to its state. So there is one format, and a snapshot
 //! is checked by the same rules as a command.
 
-use super::quota::{Entity, Name, QuotaKey, Rate};
+use super::quota::{Entity, EntityPart, QuotaKey, Rate};
 use super::{Access, AccessChange, UserChange};
 use hutong_protocol::limits::{
     ACL_NAME_BYTES_MAX, ACLS_MAX, ACLS_PER_CHANGE_MAX, HOST_BYTES_MAX, PRINCIPAL_BYTES_MAX,
@@ -182,22 +182,22 @@ fn acl(reader: &mut Reader<'_>) -> Decoded<Acl> {
     })
 }
 
-fn put_name(out: &mut Vec<u8>, name: &Name) {
+fn put_name(out: &mut Vec<u8>, name: &EntityPart) {
     match name {
-        Name::Absent => out.push(0),
-        Name::Default => out.push(1),
-        Name::Is(name) => {
+        EntityPart::Absent => out.push(0),
+        EntityPart::Default => out.push(1),
+        EntityPart::Is(name) => {
             out.push(2);
             put_text(out, name);
         }
     }
 }
 
-fn name(reader: &mut Reader<'_>) -> Decoded<Name> {
+fn name(reader: &mut Reader<'_>) -> Decoded<EntityPart> {
     match reader.u8()? {
-        0 => Ok(Name::Absent),
-        1 => Ok(Name::Default),
-        2 => Ok(Name::Is(reader.text(USER_NAME_BYTES_MAX)?.to_owned())),
+        0 => Ok(EntityPart::Absent),
+        1 => Ok(EntityPart::Default),
+        2 => Ok(EntityPart::Is(reader.text(USER_NAME_BYTES_MAX)?.to_owned())),
         tag => Err(DecodeError::UnknownTag { what: "name in a quota", tag }),
     }
 }

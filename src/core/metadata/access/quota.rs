@@ -12,7 +12,7 @@ pub(crate) const ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
 
 /// One part of the entity that a quota applies to: its user, its client id or its IP address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Name {
+pub enum EntityPart {
     /// The entity has no such part. Clients share the quota, whatever their value for this part is.
     #[default]
     Absent,
@@ -24,7 +24,7 @@ pub enum Name {
 
 /// The owner of a quota: a user, a client id, both together, or an address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Entity(pub [Name; 3]);
+pub struct Entity(pub [EntityPart; 3]);
 
 /// The rate that a quota limits. The numbers are stored on disk, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,15 +67,15 @@ impl Entity {
     /// Whether this entity can have these rates. `None` removes one.
     pub(super) fn check(&self, rates: &[(QuotaKey, Option<Rate>)]) -> Result<(), String> {
         let [user, client_id, ip] = &self.0;
-        let is_address = *ip != Name::Absent;
-        if is_address == (*user != Name::Absent || *client_id != Name::Absent) {
+        let is_address = *ip != EntityPart::Absent;
+        if is_address == (*user != EntityPart::Absent || *client_id != EntityPart::Absent) {
             return Err("A quota is for a user, a client id, both of them, or an ip.".into());
         }
         let is_odd = |name: &str| !(1..=USER_NAME_BYTES_MAX).contains(&name.len());
-        if self.0.iter().any(|name| matches!(name, Name::Is(name) if is_odd(name))) {
+        if self.0.iter().any(|name| matches!(name, EntityPart::Is(name) if is_odd(name))) {
             return Err(format!("A name in a quota has 1 to {USER_NAME_BYTES_MAX} bytes."));
         }
-        if matches!(ip, Name::Is(ip) if canonical_address(ip).as_ref() != Some(ip)) {
+        if matches!(ip, EntityPart::Is(ip) if canonical_address(ip).as_ref() != Some(ip)) {
             return Err("An ip must be an IP address. Host names are never looked up.".into());
         }
         for (at, (key, rate)) in rates.iter().enumerate() {
@@ -98,9 +98,9 @@ impl Entity {
 impl fmt::Display for Entity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts = ENTITY_TYPES.iter().zip(&self.0).filter_map(|(kind, name)| match name {
-            Name::Absent => None,
-            Name::Default => Some(format!("default {kind}")),
-            Name::Is(name) => Some(format!("{kind} {name}")),
+            EntityPart::Absent => None,
+            EntityPart::Default => Some(format!("default {kind}")),
+            EntityPart::Is(name) => Some(format!("{kind} {name}")),
         });
         f.write_str(&parts.collect::<Vec<_>>().join(" with "))
     }
@@ -110,18 +110,20 @@ impl Access {
     /// The most specific quota for a client, with the entity that has it. `names` are the client's
     /// user, client id and address.
     pub fn quota(&self, key: QuotaKey, names: [&str; 3]) -> Option<(Entity, Rate)> {
-        let [users, client_ids, ips] =
-            names.map(|name| [Name::Is(name.to_owned()), Name::Default, Name::Absent]);
+        let [users, client_ids, ips] = names
+            .map(|name| [EntityPart::Is(name.to_owned()), EntityPart::Default, EntityPart::Absent]);
         let with_rate = |entity: Entity| {
             let rate = *self.quotas.get(&entity)?.get(&key)?;
             Some((entity, rate))
         };
         if key == QuotaKey::Connections {
-            let of = |ip| Entity([Name::Absent, Name::Absent, ip]);
+            let of = |ip| Entity([EntityPart::Absent, EntityPart::Absent, ip]);
             return ips.into_iter().map(of).find_map(with_rate);
         }
         users.iter().find_map(|user| {
-            let of = |client_id: &Name| Entity([user.clone(), client_id.clone(), Name::Absent]);
+            let of = |client_id: &EntityPart| {
+                Entity([user.clone(), client_id.clone(), EntityPart::Absent])
+            };
             client_ids.iter().map(of).find_map(with_rate)
         })
     }

@@ -1,6 +1,6 @@
 //! Tests of users, ACLs and quotas in commands and snapshots.
 
-use super::quota::{Entity, Name, QuotaKey, Rate};
+use super::quota::{Entity, EntityPart, QuotaKey, Rate};
 use super::*;
 use crate::metadata::{Catalog, Command};
 use hutong_protocol::model::ids::NodeId;
@@ -19,8 +19,8 @@ fn acl() -> Acl {
     }
 }
 
-fn quota(user: &Name, client_id: &Name, rate: Option<f64>) -> AccessChange {
-    let entity = Entity([user.clone(), client_id.clone(), Name::Absent]);
+fn quota(user: &EntityPart, client_id: &EntityPart, rate: Option<f64>) -> AccessChange {
+    let entity = Entity([user.clone(), client_id.clone(), EntityPart::Absent]);
     AccessChange::Quota { entity, rates: vec![(QuotaKey::FetchedBytes, rate.map(Rate))] }
 }
 
@@ -32,7 +32,7 @@ fn commands() -> [Command; 6] {
         AccessChange::Settings { authorizer: Some(true), open_without_acl: None, super_users },
         AccessChange::User(UserChange { set: set.to_vec(), is_first: true, ..user.clone() }),
         AccessChange::CreateAcls(vec![acl(), Acl { host: "::1".into(), ..acl() }]),
-        quota(&Name::Is("a".into()), &Name::Default, Some(0.5)),
+        quota(&EntityPart::Is("a".into()), &EntityPart::Default, Some(0.5)),
         AccessChange::DeleteAcls(vec![acl()]),
         AccessChange::User(UserChange { delete: Hash::ALL.to_vec(), ..user }),
     ]
@@ -83,8 +83,8 @@ fn the_first_level_takes_none_of_it() {
 
 #[test]
 fn the_most_exact_quota_counts() {
-    let (user, id) = (&Name::Is("u".into()), &Name::Is("c".into()));
-    let (default, absent) = (&Name::Default, &Name::Absent);
+    let (user, id) = (&EntityPart::Is("u".into()), &EntityPart::Is("c".into()));
+    let (default, absent) = (&EntityPart::Default, &EntityPart::Absent);
     let rising = [
         (absent, default),
         (absent, id),

@@ -96,7 +96,7 @@ impl Layout {
             return groups;
         }
         let mut chosen = groups.split_off(formed);
-        let (mut led, mut held) = (Tally::default(), Tally::default());
+        let (mut led, mut held) = (GroupTally::default(), GroupTally::default());
         let shards = |group: RaftGroupId| {
             let at = move |id: &NodeId| (*id, shard_of_group(group, self.shards_of(*id)));
             self.holders(group).iter().map(at)
@@ -180,7 +180,7 @@ impl Layout {
     ) -> Result<Layout, String> {
         self.check_more(count, copies)?;
         let mut next = self.next();
-        let (mut led, mut held) = (Tally::default(), Tally::default());
+        let (mut led, mut held) = (GroupTally::default(), GroupTally::default());
         let mut nodes: Vec<_> = self.staying().map(|id| (id, self.shards_of(id))).collect();
         for group in (self.groups.len() as u32..).take(count as usize).map(RaftGroupId) {
             let at = |(id, shards): (NodeId, u16)| (id, shard_of_group(group, shards));
@@ -233,12 +233,12 @@ impl Layout {
 
 /// Counts groups by shard and by node.
 #[derive(Default)]
-struct Tally {
+struct GroupTally {
     shards: BTreeMap<(NodeId, ShardId), u32>,
     nodes: BTreeMap<NodeId, u32>,
 }
 
-impl Tally {
+impl GroupTally {
     fn add(&mut self, shard: (NodeId, ShardId)) {
         *self.shards.entry(shard).or_default() += 1;
         *self.nodes.entry(shard.0).or_default() += 1;

@@ -21,7 +21,7 @@ pub const GROUPS_UNASKED_MAX: u32 = 512;
 
 /// A node's room for more journals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Room {
+pub struct JournalRoom {
     /// Whether the node was started with `--groups`, so that an operator decides their number.
     pub is_fixed: bool,
     /// Whether the node's disk is too full for more journals.
@@ -32,17 +32,17 @@ pub struct Room {
     pub by_memory: Option<u16>,
 }
 
-impl Room {
+impl JournalRoom {
     /// The room of a node that was started with `--groups`.
-    pub const FIXED: Room =
-        Room { is_fixed: true, lacks_space: false, by_disk: None, by_memory: None };
+    pub const FIXED: JournalRoom =
+        JournalRoom { is_fixed: true, lacks_space: false, by_disk: None, by_memory: None };
 }
 
 /// A node as the leader of group 0 sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Seen {
+pub(crate) enum SeenNode {
     Down,
-    Running { shards: u16, room: Room },
+    Running { shards: u16, room: JournalRoom },
 }
 
 /// Everything besides the layout that decides whether groups are added.
@@ -53,7 +53,7 @@ pub(crate) struct Circumstances {
     /// The value of `hutong.journals.per.node`, if it is set. It overrides the nodes' own limits.
     pub journals: Option<usize>,
     /// The nodes that stay in the cluster.
-    pub nodes: BTreeMap<NodeId, Seen>,
+    pub nodes: BTreeMap<NodeId, SeenNode>,
 }
 
 /// Compares the number of Raft groups that take new partitions with the number of shards.
@@ -92,10 +92,10 @@ impl Supply {
 }
 
 impl Circumstances {
-    fn rooms(&self) -> impl Iterator<Item = (NodeId, Room)> {
+    fn rooms(&self) -> impl Iterator<Item = (NodeId, JournalRoom)> {
         self.nodes.iter().filter_map(|(id, seen)| match seen {
-            Seen::Running { room, .. } => Some((*id, *room)),
-            Seen::Down => None,
+            SeenNode::Running { room, .. } => Some((*id, *room)),
+            SeenNode::Down => None,
         })
     }
 
@@ -124,8 +124,8 @@ impl Circumstances {
             return Some(format!("node {id} was started with --groups: remove that, or {by_hand}"));
         }
         self.nodes.iter().find_map(|(id, seen)| match seen {
-            Seen::Down => Some(format!("node {id} can't be reached: start it, or remove it")),
-            Seen::Running { room, .. } => {
+            SeenNode::Down => Some(format!("node {id} can't be reached: start it, or remove it")),
+            SeenNode::Running { room, .. } => {
                 room.lacks_space.then(|| format!("the disk of node {id} is too full: free space"))
             }
         })
@@ -135,9 +135,9 @@ impl Circumstances {
 impl Layout {
     /// How many groups the cluster has for its shards, and the layout with more if it may grow.
     pub(crate) fn growth(&self, given: &Circumstances, loads: &Loads) -> (Supply, Option<Layout>) {
-        let shards_of = |(id, seen): (&NodeId, &Seen)| match seen {
-            Seen::Running { shards, .. } => u32::from(*shards),
-            Seen::Down => self.shards_of(*id).into(),
+        let shards_of = |(id, seen): (&NodeId, &SeenNode)| match seen {
+            SeenNode::Running { shards, .. } => u32::from(*shards),
+            SeenNode::Down => self.shards_of(*id).into(),
         };
         let shards: u32 = given.nodes.iter().map(shards_of).sum();
         let copies = self.copies_usual();
@@ -178,12 +178,12 @@ impl Layout {
     /// are placed. It is also true if they may never be recorded: on a single node, or while a node
     /// is down.
     pub(crate) fn has_noted(&self, given: &Circumstances) -> bool {
-        let is_noted = |(id, seen): (&NodeId, &Seen)| match seen {
-            Seen::Running { shards, .. } => self.nodes[id].shards == *shards,
-            Seen::Down => true,
+        let is_noted = |(id, seen): (&NodeId, &SeenNode)| match seen {
+            SeenNode::Running { shards, .. } => self.nodes[id].shards == *shards,
+            SeenNode::Down => true,
         };
         given.nodes.len() == 1
-            || given.nodes.values().any(|seen| *seen == Seen::Down)
+            || given.nodes.values().any(|seen| *seen == SeenNode::Down)
             || given.nodes.iter().all(is_noted)
     }
 

@@ -48,21 +48,21 @@ impl Load {
     }
 }
 
-struct Node {
+struct NodeSpread {
     id: NodeId,
     shards: Range<usize>,
     load: usize,
     load_of_kind: usize,
 }
 
-impl Node {
+impl NodeSpread {
     fn shard_of(&self, group: RaftGroupId) -> usize {
         self.shards.start + usize::from(shard_of_group(group, self.shards.len() as u16).0)
     }
 }
 
 #[derive(Clone)]
-struct Shard {
+struct ShardSpread {
     node: usize,
     /// The shard's Raft groups with the replica count that is being spread. The last one is the
     /// cheapest to move.
@@ -103,8 +103,8 @@ struct Spread<'a> {
     may_move: MayMove<'a>,
     /// Whether moves must keep replicas in different racks.
     minds_racks: bool,
-    nodes: Vec<Node>,
-    shards: Vec<Shard>,
+    nodes: Vec<NodeSpread>,
+    shards: Vec<ShardSpread>,
 }
 
 impl Layout {
@@ -171,8 +171,11 @@ impl<'a> Spread<'a> {
             if takes_part {
                 let count = usize::from(layout.shards_of(*id)).min(layout.groups.len());
                 let own = shards.len()..shards.len() + count;
-                shards.resize(own.end, Shard { node: nodes.len(), groups: Vec::new(), load: 0 });
-                nodes.push(Node { id: *id, shards: own, load: 0, load_of_kind: 0 });
+                shards.resize(
+                    own.end,
+                    ShardSpread { node: nodes.len(), groups: Vec::new(), load: 0 },
+                );
+                nodes.push(NodeSpread { id: *id, shards: own, load: 0, load_of_kind: 0 });
             }
         }
         let minds_racks = duty == Duty::Holds && layout.has_racks();
@@ -202,8 +205,8 @@ impl<'a> Spread<'a> {
     }
 
     fn load(&self, shard: usize) -> Load {
-        let Shard { node, groups, load } = &self.shards[shard];
-        let Node { load: of_node, load_of_kind: of_node_kind, .. } = self.nodes[*node];
+        let ShardSpread { node, groups, load } = &self.shards[shard];
+        let NodeSpread { load: of_node, load_of_kind: of_node_kind, .. } = self.nodes[*node];
         Load { of_kind: groups.len(), of_shard: *load, of_node_kind, of_node }
     }
 
@@ -290,7 +293,7 @@ impl<'a> Spread<'a> {
     fn busier_beside(&self, taker: usize) -> impl Iterator<Item = usize> {
         let Load { of_kind, of_shard, .. } = self.load(taker).with_one_more();
         self.nodes[self.shards[taker].node].shards.clone().filter(move |shard| {
-            let Shard { groups, load, .. } = &self.shards[*shard];
+            let ShardSpread { groups, load, .. } = &self.shards[*shard];
             (groups.len(), *load) >= (of_kind, of_shard)
         })
     }

@@ -29,7 +29,7 @@ struct Move {
     to: NodeId,
 }
 
-struct Node {
+struct NodeWeight {
     load: f64,
     shard_loads: Vec<f64>,
     groups: BTreeSet<RaftGroupId>,
@@ -37,7 +37,7 @@ struct Node {
     room: i128,
 }
 
-impl Node {
+impl NodeWeight {
     fn shard_of(&self, group: RaftGroupId) -> usize {
         shard_of_group(group, self.shard_loads.len() as u16).0.into()
     }
@@ -64,7 +64,7 @@ struct Weighing<'a> {
     /// Whether moves must keep replicas in different racks.
     minds_racks: bool,
     weights: Vec<f64>,
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: BTreeMap<NodeId, NodeWeight>,
     /// How much more a node's load counts than a shard's in the sum of squares. It is above 1 if
     /// most shards have no group, since the few busy shards would otherwise outweigh their nodes.
     node_factor: f64,
@@ -133,7 +133,7 @@ impl<'a> Weighing<'a> {
             let shard_loads = vec![0.0; layout.shards_of(id).into()];
             let room = i128::from(loads.room_of(id, PLANNED_PERCENT))
                 - i128::from(layout.added_bytes(present, id, loads));
-            (id, Node { load: 0.0, shard_loads, groups: BTreeSet::new(), room })
+            (id, NodeWeight { load: 0.0, shard_loads, groups: BTreeSet::new(), room })
         };
         let able = layout.staying().filter(|id| duty == Duty::Holds || layout.is_member(*id));
         let mut nodes = BTreeMap::from_iter(able.map(idle));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::metadata::layout::loads::GroupLoad;
-use crate::metadata::{Command, MoveChange, Target};
+use crate::metadata::{Command, MoveChange, MoveTarget};
 use hutong_protocol::model::ids::{NodeId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -17,14 +17,14 @@ fn crowded(partitions: i32) -> Catalog {
     let (name, config, down) = ("t".to_owned(), BTreeMap::new(), Some(Vec::new()));
     let creation =
         Command::CreateTopic { name, id: ID, partitions, replication_factor: 1, config, down };
-    let targets = vec![Target::Group(RaftGroupId(0)); partitions as usize];
+    let targets = vec![MoveTarget::Group(RaftGroupId(0)); partitions as usize];
     catalog.apply(&Command::Assigned { creation: Box::new(creation), targets }).unwrap();
     (0..partitions).for_each(|partition| pin(&mut catalog, partition, false));
     catalog
 }
 
 fn pin(catalog: &mut Catalog, partition: i32, pins: bool) {
-    let target = Target::Group(RaftGroupId(0));
+    let target = MoveTarget::Group(RaftGroupId(0));
     catalog.apply(&Command::Move(MoveChange::Begin { id: ID, partition, target, pins })).unwrap();
 }
 

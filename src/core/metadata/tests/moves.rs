@@ -4,7 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::metadata::{Assignment, Handover, Move, MoveChange, Target};
+use crate::metadata::{Assignment, Handover, Move, MoveChange, MoveTarget};
 use hutong_protocol::model::ids::{RaftGroupId, ShardId, broker_id, shard_of_group};
 use hutong_protocol::model::moves::Cancellation;
 use hutong_protocol::model::position::{LogIndex, Term};
@@ -18,11 +18,11 @@ fn cluster(nodes: u32, shards: u16, partitions: i32) -> Catalog {
     catalog
 }
 
-fn brokers(list: &[i32]) -> Target {
-    Target::Brokers(Assignment::new(list.to_vec()).unwrap())
+fn brokers(list: &[i32]) -> MoveTarget {
+    MoveTarget::Brokers(Assignment::new(list.to_vec()).unwrap())
 }
 
-fn begin(topic: u8, partition: i32, target: Target, pins: bool) -> Command {
+fn begin(topic: u8, partition: i32, target: MoveTarget, pins: bool) -> Command {
     Command::Move(MoveChange::Begin { id: id(topic), partition, target, pins })
 }
 
@@ -86,7 +86,7 @@ fn an_assignment_comes_into_force_with_its_move_and_ends_with_its_pin() {
     let mut catalog = cluster(4, 1, 1);
     let kept = |catalog: &Catalog| {
         let key = catalog.topic_by_id(&id(1)).unwrap().partitions[0].key;
-        catalog.assignment(key).cloned().map(Target::Brokers)
+        catalog.assignment(key).cloned().map(MoveTarget::Brokers)
     };
     let group = reassign(&mut catalog, &[1000, 3000, 2000]).unwrap();
     assert_eq!(reassign(&mut catalog, &[1000, 2000, 3000]), Ok(group), "nothing is copied");
@@ -94,7 +94,7 @@ fn an_assignment_comes_into_force_with_its_move_and_ends_with_its_pin() {
     assert_eq!(kept(&catalog), Some(brokers(&[1000, 2000, 3000])));
     end(&mut catalog, cancel);
     assert_eq!(kept(&catalog), Some(brokers(&[1000, 2000, 3000])));
-    apply(&mut catalog, &begin(1, 0, Target::Group(group), false)).unwrap();
+    apply(&mut catalog, &begin(1, 0, MoveTarget::Group(group), false)).unwrap();
     assert!(catalog.assignments.is_empty());
 }
 
@@ -104,7 +104,7 @@ fn level_5_keeps_no_assignment_and_its_limit_of_groups() {
     catalog.level = FeatureLevel(5);
     assert!(reassign(&mut catalog, &[1000]).is_err());
     for nodes in triples(5) {
-        let target = Target::Nodes { nodes: nodes.to_vec(), shard: ShardId(0) };
+        let target = MoveTarget::Nodes { nodes: nodes.to_vec(), shard: ShardId(0) };
         _ = apply(&mut catalog, &begin(1, 0, target, true));
     }
     let held = catalog.layout.groups.iter().filter(|place| place.nodes.contains(&NodeId(1)));
@@ -112,17 +112,17 @@ fn level_5_keeps_no_assignment_and_its_limit_of_groups() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum MoveAction {
     Apply(Command),
     End(fn(&Move) -> Command),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = MoveAction> {
     let topic = || 1u8..3;
     let list = || prop::sample::subsequence(vec![1000, 2001, 3000], 1..=3).prop_shuffle();
     let target = prop_oneof![
-        (1..7u32).prop_map(|group| Target::Group(RaftGroupId(group))),
-        (1..=3i16).prop_map(|copies| Target::Copies { copies, down: Vec::new() }),
+        (1..7u32).prop_map(|group| MoveTarget::Group(RaftGroupId(group))),
+        (1..=3i16).prop_map(|copies| MoveTarget::Copies { copies, down: Vec::new() }),
         list().prop_map(|list| brokers(&list)),
     ];
     let assigned = |topic: u8, list: Vec<i32>| Command::Assigned {
@@ -139,9 +139,9 @@ fn step() -> impl Strategy<Value = Step> {
         }),
     ];
     prop_oneof![
-        6 => command.prop_map(Step::Apply),
-        2 => Just(Step::End(finish)),
-        1 => Just(Step::End(cancel)),
+        6 => command.prop_map(MoveAction::Apply),
+        2 => Just(MoveAction::End(finish)),
+        1 => Just(MoveAction::End(cancel)),
     ]
 }
 
@@ -171,8 +171,8 @@ proptest! {
         let mut catalog = cluster(3, 2, 4);
         for step in steps {
             match step {
-                Step::End(how) => end(&mut catalog, how),
-                Step::Apply(command) => {
+                MoveAction::End(how) => end(&mut catalog, how),
+                MoveAction::Apply(command) => {
                     let mut encoded = Vec::new();
                     command.encode(&mut encoded);
                     _ = apply(&mut catalog, &Command::decode(&encoded).unwrap());

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::refusals::{check_unlocked, has_own_lock};
-use super::{Cause, Comeback, Expiry, Purged, Restoration, TrashChange, Trashed};
+use super::{Comeback, Expiry, PurgeCause, Purged, Restoration, TrashChange, Trashed};
 use crate::metadata::{Applied, Catalog, CatalogError, Topic};
 use hutong_protocol::limits::{PARTITIONS_MAX, TRASH_PARTITIONS_MAX};
 use hutong_protocol::model::ids::{PartitionKey, TopicId};
@@ -57,23 +57,26 @@ impl Catalog {
 
     /// Checks a command that purges topics. Returns those topics, each as its `Trashed::since`, and
     /// the cause.
-    fn checked_purge(&self, change: &TrashChange) -> Result<(Vec<u64>, Cause), CatalogError> {
+    fn checked_purge(&self, change: &TrashChange) -> Result<(Vec<u64>, PurgeCause), CatalogError> {
         let (stays, cause) = match change {
             TrashChange::Purge { id, since } => {
                 let trashed = self.trash.get(id).filter(|trashed| trashed.since == *since);
                 check_unlocked(&trashed.ok_or(CatalogError::NotInTrash)?.topic)?;
-                (vec![*since], Cause::Asked)
+                (vec![*since], PurgeCause::Asked)
             }
             TrashChange::Expire(expiries) if !self.broker_config.holds_retention => {
                 let has_expired = |Expiry { since, ms }: &&Expiry| {
                     let trashed = self.trash.topics.get(since);
                     trashed.is_some_and(|trashed| trashed.topic.config.trash_ms <= *ms)
                 };
-                (expiries.iter().filter(has_expired).map(|at| at.since).collect(), Cause::Expired)
+                (
+                    expiries.iter().filter(has_expired).map(|at| at.since).collect(),
+                    PurgeCause::Expired,
+                )
             }
             TrashChange::GiveWay { node, until } => {
                 let stays = self.trash_on(*node).map(|trashed| trashed.since);
-                (stays.take_while(|since| since <= until).collect(), Cause::Disk(*node))
+                (stays.take_while(|since| since <= until).collect(), PurgeCause::Disk(*node))
             }
             _ => return Err(CatalogError::NotInTrash),
         };
@@ -179,11 +182,11 @@ impl Catalog {
         while self.trash.partition_count() > partitions
             && let Some(&since) = self.trash.topics.keys().next()
         {
-            self.purge(since, Cause::Limit);
+            self.purge(since, PurgeCause::Limit);
         }
     }
 
-    fn purge(&mut self, since: u64, cause: Cause) {
+    fn purge(&mut self, since: u64, cause: PurgeCause) {
         let Some(Trashed { topic, .. }) = self.remove_trashed(since) else { return };
         let keys = self.forget_topic(&topic);
         self.trash.purged.push(Purged { name: topic.name, keys, cause });

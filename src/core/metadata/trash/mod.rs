@@ -71,7 +71,7 @@ pub(crate) struct Comeback {
 
 /// Why a topic was purged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum PurgeCause {
     Asked,
     Expired,
     /// This node's disk is almost full.
@@ -85,7 +85,7 @@ pub(crate) enum Cause {
 pub(crate) struct Purged {
     pub name: Rc<str>,
     pub keys: Vec<PartitionKey>,
-    pub cause: Cause,
+    pub cause: PurgeCause,
 }
 
 /// The topics in the trash, and the restores of topics.

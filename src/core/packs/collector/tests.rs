@@ -6,7 +6,7 @@ use super::*;
 use crate::packs::Span;
 use crate::packs::adoption::{Adoption, Backups, KeptRecords, Objection, examine, packs_of_copy};
 use crate::packs::claim_names::ALIVE_MS;
-use crate::packs::claims::Reading;
+use crate::packs::claims::ClaimReading;
 use hutong_protocol::model::ids::{CATALOG_GROUP, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset};
 
@@ -37,13 +37,15 @@ impl Claims for Memory {
         Ok(self.claims.iter().map(|(name, _)| name.clone()).collect())
     }
 
-    fn try_read(&mut self, wanted: &ClaimName) -> Result<Reading, Halt> {
+    fn try_read(&mut self, wanted: &ClaimName) -> Result<ClaimReading, Halt> {
         self.reads += 1;
         Ok(match self.claims.iter().find(|(name, _)| name == wanted) {
-            None => Reading::Gone,
-            Some(_) if self.vanished.contains(wanted) => Reading::Gone,
-            Some(_) if self.damaged.contains(wanted) => Reading::Unreadable("it is damaged".into()),
-            Some((_, held)) => Reading::Held(held.clone()),
+            None => ClaimReading::Gone,
+            Some(_) if self.vanished.contains(wanted) => ClaimReading::Gone,
+            Some(_) if self.damaged.contains(wanted) => {
+                ClaimReading::Unreadable("it is damaged".into())
+            }
+            Some((_, held)) => ClaimReading::Held(held.clone()),
         })
     }
 

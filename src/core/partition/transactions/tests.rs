@@ -50,7 +50,7 @@ fn restarted(partition: &Partition) -> Partition {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum ProducerAction {
     Send(i64, i64),
     End(i64, bool),
     /// Trims the partition this many percent of the way from the log start to the end.
@@ -59,43 +59,43 @@ enum Step {
     Restart,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = ProducerAction> {
     // Ids that are far apart take many bytes, and so fill blocks soon. The transactions of the
     // rarely chosen producers stay open over several blocks.
     let producer = || prop_oneof![200 => 0..3i64, 1 => 3..7i64].prop_map(|id| id << 60);
     prop_oneof![
-        300 => (producer(), 1..400i64).prop_map(|(id, records)| Step::Send(id, records)),
-        300 => (producer(), 0..8).prop_map(|(id, dice)| Step::End(id, dice == 0)),
-        1 => (0..=100i64).prop_map(Step::Trim),
-        1 => (0..=100i64).prop_map(Step::Forget),
-        5 => Just(Step::Restart),
+        300 => (producer(), 1..400i64).prop_map(|(id, records)| ProducerAction::Send(id, records)),
+        300 => (producer(), 0..8).prop_map(|(id, dice)| ProducerAction::End(id, dice == 0)),
+        1 => (0..=100i64).prop_map(ProducerAction::Trim),
+        1 => (0..=100i64).prop_map(ProducerAction::Forget),
+        5 => Just(ProducerAction::Restart),
     ]
 }
 
 #[derive(Default)]
-struct Model {
+struct TransactionsModel {
     open: BTreeMap<i64, Offset>,
     aborted: Vec<Aborted>,
     forgotten: Offset,
     records_end: Offset,
 }
 
-impl Model {
-    fn take(&mut self, step: Step, partition: &mut Partition) {
+impl TransactionsModel {
+    fn take(&mut self, step: ProducerAction, partition: &mut Partition) {
         match step {
-            Step::Send(id, records) => {
+            ProducerAction::Send(id, records) => {
                 self.open.entry(id).or_insert(send(partition, id, records));
                 self.records_end = partition.log_end;
             }
-            Step::End(producer_id, commit) => {
+            ProducerAction::End(producer_id, commit) => {
                 let marker = end(partition, producer_id, commit);
                 let first = self.open.remove(&producer_id).filter(|_| !commit);
                 self.aborted.extend(first.map(|first| Aborted { producer_id, first, marker }));
             }
-            Step::Trim(percent) | Step::Forget(percent) => {
+            ProducerAction::Trim(percent) | ProducerAction::Forget(percent) => {
                 let to = part_way(partition, percent);
                 match step {
-                    Step::Trim(_) => _ = partition.trim(to),
+                    ProducerAction::Trim(_) => _ = partition.trim(to),
                     _ => partition.forget_aborted(to),
                 }
                 for gone in self.aborted.extract_if(.., |aborted| aborted.marker < to) {
@@ -105,7 +105,7 @@ impl Model {
                     self.forgotten = Offset(0);
                 }
             }
-            Step::Restart => *partition = restarted(partition),
+            ProducerAction::Restart => *partition = restarted(partition),
         }
     }
 
@@ -134,14 +134,14 @@ proptest! {
     fn transactions_are_those_of_a_plain_model(
         steps in prop::collection::vec((step(), 0..=100i64, 0..2000i64), 0..3000),
     ) {
-        let (mut model, mut partition) = (Model::default(), empty());
-        let (mut other_model, mut never_restarted) = (Model::default(), empty());
+        let (mut model, mut partition) = (TransactionsModel::default(), empty());
+        let (mut other_model, mut never_restarted) = (TransactionsModel::default(), empty());
         for (step, percent, length) in steps {
             model.take(step, &mut partition);
             let from = part_way(&partition, percent);
             model.check(&partition, from, Offset(from.0 + length));
             match step {
-                Step::Restart => assert_eq!(encoded(&partition), encoded(&never_restarted)),
+                ProducerAction::Restart => assert_eq!(encoded(&partition), encoded(&never_restarted)),
                 _ => other_model.take(step, &mut never_restarted),
             }
         }

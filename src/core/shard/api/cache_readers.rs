@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::partition::Partition;
 use crate::shard::api::fetch::KnownReaders;
 use crate::shard::clients::connections::Connections;
-use crate::shard::storage::cache_needs::Readers;
+use crate::shard::storage::cache_needs::ShardReaders;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
@@ -16,7 +16,7 @@ pub(crate) struct CacheReaders<'a> {
     pub connections: &'a Connections,
 }
 
-impl Readers for CacheReaders<'_> {
+impl ShardReaders for CacheReaders<'_> {
     fn set_age(&mut self, age: Option<Duration>) {
         self.known.age = age;
     }

@@ -9,9 +9,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::shard::api::fetch::{Found, Read, ReadFor};
+use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, ReadFor};
 use crate::shard::api::work::ApiWork;
-use crate::shard::log::duplicates::{Comparison, Fingerprint};
+use crate::shard::log::duplicates::{BatchComparison, Fingerprint};
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{DUPLICATE_READ_MS, DUPLICATE_READS_MAX, TURN_DECOMPRESSED_BYTES};
@@ -28,18 +28,18 @@ const OTHER_RECORDS: ProduceOutcome = ProduceOutcome::Refused(
 pub(crate) struct DuplicateReads {
     /// The comparisons by the number of their read. A read stays here without its comparison if
     /// that has waited too long.
-    reads: BTreeMap<u64, Option<Reading>>,
+    reads: BTreeMap<u64, Option<DuplicateRead>>,
     next_number: u64,
 }
 
 #[derive(Debug)]
-struct Reading {
-    comparison: Comparison,
+struct DuplicateRead {
+    comparison: BatchComparison,
     /// From when on the stored batch counts as unreadable.
     unreadable_at: Time,
 }
 
-impl Reading {
+impl DuplicateRead {
     fn deadline(&self) -> Time {
         self.unreadable_at.min(self.comparison.duplicate.deadline)
     }
@@ -48,7 +48,7 @@ impl Reading {
 impl DuplicateReads {
     /// When the next comparison gives up waiting for its read.
     pub(crate) fn next_deadline(&self) -> Option<Time> {
-        self.reads.values().flatten().map(Reading::deadline).min()
+        self.reads.values().flatten().map(DuplicateRead::deadline).min()
     }
 }
 
@@ -62,7 +62,7 @@ impl ApiWork<'_> {
         }
         let reads = self.apis.duplicate_reads.reads.values_mut();
         let overdue = reads.filter_map(|read| read.take_if(|reading| reading.deadline() <= now));
-        for Reading { comparison, unreadable_at } in Vec::from_iter(overdue) {
+        for DuplicateRead { comparison, unreadable_at } in Vec::from_iter(overdue) {
             let outcome = match unreadable_at <= now {
                 true => ProduceOutcome::Appended(comparison.stored),
                 false => ProduceOutcome::TimedOut,
@@ -81,7 +81,7 @@ impl ApiWork<'_> {
         has_more || !self.apis.duplicate_reads.reads.is_empty()
     }
 
-    fn read_stored(&mut self, comparison: Comparison, now: Time) {
+    fn read_stored(&mut self, comparison: BatchComparison, now: Time) {
         let duplicates = &mut self.apis.duplicate_reads;
         let place = self.cluster.control.catalog.placement(comparison.duplicate.key);
         let Some(place) = place.filter(|_| duplicates.reads.len() < DUPLICATE_READS_MAX) else {
@@ -90,19 +90,20 @@ impl ApiWork<'_> {
         let number = duplicates.next_number;
         duplicates.next_number += 1;
         let offsets = comparison.stored.base_offset..comparison.stored.base_offset + 1;
-        let read = Read { place, offsets, bytes_max: None, committed_only: false, since: None };
+        let read =
+            BrokerRead { place, offsets, bytes_max: None, committed_only: false, since: None };
         let (fetches, mut context) = self.fetching();
         match fetches.read_for_broker(now, ReadFor::Duplicate(number), read, &mut context) {
             Some(found) => self.compare(comparison, found),
             None => {
                 let reading =
-                    Reading { comparison, unreadable_at: now.after_ms(DUPLICATE_READ_MS) };
+                    DuplicateRead { comparison, unreadable_at: now.after_ms(DUPLICATE_READ_MS) };
                 self.apis.duplicate_reads.reads.insert(number, Some(reading));
             }
         }
     }
 
-    fn compare(&mut self, comparison: Comparison, found: Result<Found, ErrorCode>) {
+    fn compare(&mut self, comparison: BatchComparison, found: Result<BrokerReadResult, ErrorCode>) {
         let outcome = match found {
             Ok(found) => comparison.outcome(&found, &mut self.apis.produce.decompressed_bytes),
             // The partition has left this shard, so the producer must ask its new leader.
@@ -115,8 +116,8 @@ impl ApiWork<'_> {
     }
 }
 
-impl Comparison {
-    fn outcome(&self, found: &Found, decompressed: &mut u64) -> ProduceOutcome {
+impl BatchComparison {
+    fn outcome(&self, found: &BrokerReadResult, decompressed: &mut u64) -> ProduceOutcome {
         let mut batches = found.batches();
         let stored = batches.find(|(_, header)| header.base_offset == self.stored.base_offset);
         let Some((bytes, header)) = stored else { return ProduceOutcome::Appended(self.stored) };

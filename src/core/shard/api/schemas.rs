@@ -17,14 +17,14 @@ use bytes::Bytes;
 
 use crate::metadata::{Catalog, PartitionPlacement, Topic};
 use crate::replica::read_index::ReadIndexCheck;
-use crate::shard::api::fetch::{Found, Read, ReadFor};
+use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, ReadFor};
 use crate::shard::api::work::ApiWork;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::{
-    LogAnswer, LogPart, LogRequest, RegistryTopic, SchemaInput, SchemaOutput, Writer,
+    LogAnswer, LogPart, LogRequest, RegistryTopic, SchemaInput, SchemaOutput, SchemasWriter,
 };
-use crate::shard::boundary::state::State;
+use crate::shard::boundary::state::Lifecycle;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::log::Log;
 use crate::shard::log::outcome::ProduceOutcome;
@@ -41,30 +41,30 @@ use hutong_protocol::model::time::{Now, Time};
 /// The requests about the registry's topic that wait at this shard's leaders, by their numbers.
 #[derive(Debug, Default)]
 pub(crate) struct SchemaRequests {
-    waiting: BTreeMap<u64, Waiting>,
+    waiting: BTreeMap<u64, WaitingLogRequest>,
     next_number: u64,
 }
 
 #[derive(Debug)]
-struct Waiting {
-    asker: Asker,
+struct WaitingLogRequest {
+    asker: SchemaLogAsker,
     group: RaftGroupId,
     /// The leader's term at the request's arrival.
     term: Term,
     request: LogRequest,
     deadline: Time,
-    step: Step,
+    step: LogReadStage,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Asker {
+enum SchemaLogAsker {
     /// This node's registry, with the number that it has given the request.
     Own(u64),
     Peer(ReplyTo),
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum LogReadStage {
     /// The request waits until the read index check has passed, and the partition's records up to
     /// `log_end` are committed. If the answer lacked those records, the registry would expect the
     /// wrong log end, and its next append would fail.
@@ -91,7 +91,7 @@ impl ApiWork<'_> {
     pub(crate) fn on_schema_input(&mut self, input: SchemaInput, now: Now) {
         match input {
             SchemaInput::Ask { number, group, request } if self.led(group).is_some() => {
-                self.begin_schema_request(Asker::Own(number), group, request, now);
+                self.begin_schema_request(SchemaLogAsker::Own(number), group, request, now);
             }
             SchemaInput::Ask { number, group, request } => {
                 if let Err(why) = self.forward_schema_request(number, group, &request) {
@@ -100,7 +100,7 @@ impl ApiWork<'_> {
             }
             SchemaInput::Checked { number, verdicts } => {
                 let (dated, is_serving) =
-                    (self.storage.clocks.for_dates(now), self.state == State::Serving);
+                    (self.storage.clocks.for_dates(now), self.state == Lifecycle::Serving);
                 self.produce().on_verdicts(dated, number, verdicts, is_serving);
             }
         }
@@ -115,7 +115,7 @@ impl ApiWork<'_> {
         reply: ReplyTo,
         now: Now,
     ) {
-        let asker = Asker::Peer(reply);
+        let asker = SchemaLogAsker::Peer(reply);
         match LogRequest::decode(request) {
             Ok(request) => self.begin_schema_request(asker, group, request, now),
             Err(why) => self.answer_asker(asker, LogAnswer::Refused(why.to_string())),
@@ -139,7 +139,7 @@ impl ApiWork<'_> {
         }
         for (number, found) in self.apis.fetches.take_found_for_schemas() {
             let step = self.apis.schemas.waiting.get(&number).map(|waiting| waiting.step);
-            if let Some(Step::Reading { topic, end }) = step {
+            if let Some(LogReadStage::Reading { topic, end }) = step {
                 self.finish_schema_request(number, answer_to_read(topic, end, found));
             }
         }
@@ -153,7 +153,7 @@ impl ApiWork<'_> {
 
     /// The log of a group that this shard leads, and whose earlier entries it has all applied.
     fn led(&self, group: RaftGroupId) -> Option<&Log> {
-        let log = &self.groups.get(group).filter(|_| self.state == State::Serving)?.log;
+        let log = &self.groups.get(group).filter(|_| self.state == Lifecycle::Serving)?.log;
         (log.is_serving() && log.replica.is_leader() && log.is_current()).then_some(log)
     }
 
@@ -177,7 +177,7 @@ impl ApiWork<'_> {
 
     fn begin_schema_request(
         &mut self,
-        asker: Asker,
+        asker: SchemaLogAsker,
         group: RaftGroupId,
         request: LogRequest,
         now: Now,
@@ -187,7 +187,7 @@ impl ApiWork<'_> {
         match self.first_step(number, group, &request, now) {
             Ok((term, step)) => {
                 let deadline = now.time.after_ms(SCHEMA_LOG_TIMEOUT_MS);
-                let waiting = Waiting { asker, group, term, request, deadline, step };
+                let waiting = WaitingLogRequest { asker, group, term, request, deadline, step };
                 self.apis.schemas.waiting.insert(number, waiting);
                 self.apis.produce.has_waiters = true;
             }
@@ -201,7 +201,7 @@ impl ApiWork<'_> {
         group: RaftGroupId,
         request: &LogRequest,
         now: Now,
-    ) -> Result<(Term, Step), LogAnswer> {
+    ) -> Result<(Term, LogReadStage), LogAnswer> {
         if self.apis.schemas.waiting.len() >= SCHEMA_LOG_REQUESTS_MAX {
             return Err(LogAnswer::Retry("too many requests wait at its leader".into()));
         }
@@ -210,11 +210,11 @@ impl ApiWork<'_> {
         let (term, check) = (log.replica.term(), log.replica.next_read_index_check());
         let step = match request {
             LogRequest::Find { .. } if group != CATALOG_GROUP => return Err(new_leader()),
-            LogRequest::Find { .. } => Step::Confirming { check, log_end: Offset(0) },
+            LogRequest::Find { .. } => LogReadStage::Confirming { check, log_end: Offset(0) },
             LogRequest::Read { topic, .. } => {
                 let (_, placement) = open_partition(catalog, log, topic)?;
                 let partition = log.partitions.by_key(placement.key).ok_or_else(moved)?;
-                Step::Confirming { check, log_end: partition.log_end() }
+                LogReadStage::Confirming { check, log_end: partition.log_end() }
             }
             LogRequest::Append { topic, end, batch } => {
                 let (topic, placement) = open_partition(catalog, log, topic)?;
@@ -226,7 +226,7 @@ impl ApiWork<'_> {
                 let queued =
                     self.produce().append_for_registry(dated, number, &placement, *end, batch);
                 queued.map_err(answer_to_append)?;
-                Step::Appending
+                LogReadStage::Appending
             }
         };
         Ok((term, step))
@@ -235,11 +235,11 @@ impl ApiWork<'_> {
     /// Takes the next step of a request that waits. Returns its answer, if it has one now.
     fn step_schema_request(&mut self, number: u64, now: Now) -> Option<LogAnswer> {
         let waiting = self.apis.schemas.waiting.get(&number)?;
-        let Waiting { group, term, deadline, step, .. } = *waiting;
+        let WaitingLogRequest { group, term, deadline, step, .. } = *waiting;
         if deadline <= now.time {
             return Some(too_slow());
         }
-        let Step::Confirming { check, log_end } = step else { return None };
+        let LogReadStage::Confirming { check, log_end } = step else { return None };
         let request = waiting.request.clone();
         let Some(log) = self.led(group).filter(|log| log.replica.term() == term) else {
             return Some(new_leader());
@@ -295,12 +295,12 @@ impl ApiWork<'_> {
         let end = partition.high_watermark().0;
         let offsets = from.max(partition.log_start().0)..end;
         if offsets.is_empty() {
-            return Ok(Some(answer_to_read(topic, end, Ok(Found::nothing(end..end)))));
+            return Ok(Some(answer_to_read(topic, end, Ok(BrokerReadResult::nothing(end..end)))));
         }
         let waiting = self.apis.schemas.waiting.get_mut(&number).expect("it was just seen");
-        waiting.step = Step::Reading { topic, end };
+        waiting.step = LogReadStage::Reading { topic, end };
         let bytes_max = Some(SCHEMA_LOG_PART_BYTES);
-        let read = Read { place, offsets, bytes_max, committed_only: false, since: None };
+        let read = BrokerRead { place, offsets, bytes_max, committed_only: false, since: None };
         let (fetches, mut context) = self.fetching();
         let found = fetches.read_for_broker(now.time, ReadFor::Schemas(number), read, &mut context);
         Ok(found.map(|found| answer_to_read(topic, end, found)))
@@ -312,10 +312,10 @@ impl ApiWork<'_> {
         }
     }
 
-    fn answer_asker(&mut self, asker: Asker, answer: LogAnswer) {
+    fn answer_asker(&mut self, asker: SchemaLogAsker, answer: LogAnswer) {
         match asker {
-            Asker::Own(number) => self.on_schema_answer(number, answer),
-            Asker::Peer(reply) => self.peers.answer(reply, |out| answer.encode(out)),
+            SchemaLogAsker::Own(number) => self.on_schema_answer(number, answer),
+            SchemaLogAsker::Peer(reply) => self.peers.answer(reply, |out| answer.encode(out)),
         }
     }
 }
@@ -336,9 +336,9 @@ fn open_partition<'a>(
 
 fn facts_of(catalog: &Catalog, topic: &Topic) -> RegistryTopic {
     let writer = match topic.is_registry() {
-        true => Writer::Registry,
-        false if topic.config.is_mirror => Writer::Mirror,
-        false => Writer::Clients,
+        true => SchemasWriter::Registry,
+        false if topic.config.is_mirror => SchemasWriter::Mirror,
+        false => SchemasWriter::Clients,
     };
     RegistryTopic {
         id: topic.id,
@@ -349,7 +349,11 @@ fn facts_of(catalog: &Catalog, topic: &Topic) -> RegistryTopic {
     }
 }
 
-fn answer_to_read(topic: RegistryTopic, end: i64, found: Result<Found, ErrorCode>) -> LogAnswer {
+fn answer_to_read(
+    topic: RegistryTopic,
+    end: i64,
+    found: Result<BrokerReadResult, ErrorCode>,
+) -> LogAnswer {
     match found {
         Ok(found) => {
             let batches = Vec::from_iter(found.batches().map(|(batch, _)| batch)).concat().into();

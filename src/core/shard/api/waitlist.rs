@@ -10,7 +10,7 @@ use hutong_protocol::model::time::Time;
 
 /// A request that waits for the leaders of one or more groups.
 #[derive(Debug)]
-pub(crate) struct Waiting<Reply> {
+pub(crate) struct WaitingRequest<Reply> {
     pub request_context: RequestContext,
     /// The response that is sent once all answers have come.
     pub reply: Reply,
@@ -23,7 +23,7 @@ pub(crate) struct Waiting<Reply> {
 /// The waiting requests, in the order in which they came.
 #[derive(Debug)]
 pub(crate) struct Waitlist<Reply> {
-    pub requests: BTreeMap<Caller, Waiting<Reply>>,
+    pub requests: BTreeMap<Caller, WaitingRequest<Reply>>,
     next_caller: u64,
     /// A lower bound on the deadlines of all waiting requests.
     next_check: Time,
@@ -53,7 +53,7 @@ impl<Reply> Waitlist<Reply> {
         caller
     }
 
-    pub(super) fn add(&mut self, waiting: Waiting<Reply>) -> Caller {
+    pub(super) fn add(&mut self, waiting: WaitingRequest<Reply>) -> Caller {
         let caller = self.take_caller();
         self.next_check = self.next_check.min(waiting.until);
         self.requests.insert(caller, waiting);
@@ -66,7 +66,7 @@ impl<Reply> Waitlist<Reply> {
         &mut self,
         group: RaftGroupId,
         caller: Caller,
-    ) -> Option<&mut Waiting<Reply>> {
+    ) -> Option<&mut WaitingRequest<Reply>> {
         let waiting = self.requests.get_mut(&caller)?;
         let at = waiting.missing.iter().position(|missing| *missing == group)?;
         waiting.missing.swap_remove(at);
@@ -84,7 +84,7 @@ impl<Reply> Waitlist<Reply> {
     /// Removes the requests that wait for a Raft group which this shard no longer leads. Their
     /// outcome is unknown here, so their clients must ask the new leader.
     #[inline]
-    pub(super) fn take_orphans(&mut self) -> Vec<Waiting<Reply>> {
+    pub(super) fn take_orphans(&mut self) -> Vec<WaitingRequest<Reply>> {
         let mut orphans = Vec::new();
         for (group, before) in self.deposed.drain(..) {
             let lost =
@@ -95,7 +95,7 @@ impl<Reply> Waitlist<Reply> {
     }
 
     /// Removes the requests whose time is up.
-    pub(super) fn take_late(&mut self, now: Time) -> Vec<Waiting<Reply>> {
+    pub(super) fn take_late(&mut self, now: Time) -> Vec<WaitingRequest<Reply>> {
         if self.next_check > now {
             return Vec::new();
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::journal::sizes::JournalSizes;
-use crate::metadata::layout::growth::Room;
+use crate::metadata::layout::growth::JournalRoom;
 use crate::metadata::placement::REPLICAS_DEFAULT;
 use crate::shard::boundary::access::AccessConfig;
 use crate::shard::boundary::ages::AgeNotes;
@@ -34,7 +34,7 @@ pub struct ShardConfig {
     /// The number of groups that the cluster was formed with.
     pub groups: u32,
     /// How many journals this node's disk and memory allow, as measured at the start.
-    pub room: Room,
+    pub room: JournalRoom,
     /// The cluster's id, as clients see it.
     pub cluster_id: String,
     /// Whether the node's options name that id. Otherwise it would get another one with an empty
@@ -148,7 +148,7 @@ pub(crate) mod tests {
             shard: ShardId(0),
             shards: 1,
             groups: 1,
-            room: Room::FIXED,
+            room: JournalRoom::FIXED,
             cluster_id: "test".into(),
             formed: vec![NodeId(0)],
             nodes: Vec::new(),

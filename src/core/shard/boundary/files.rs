@@ -13,10 +13,10 @@ pub enum GroupFile {
 }
 
 /// The inode, size and modification time of a file. They show if a file was changed or replaced.
-pub type Identity = [u64; 3];
+pub type FileIdentity = [u64; 3];
 
 /// The files of a group.
-pub type Listing = BTreeMap<GroupFile, Identity>;
+pub type Listing = BTreeMap<GroupFile, FileIdentity>;
 
 /// A question about the files of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

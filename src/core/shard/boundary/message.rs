@@ -36,7 +36,7 @@ pub enum ShardMessage {
     /// This node no longer leads a group, and the sender doesn't know who does.
     Resigned { group: RaftGroupId },
     /// The sender has connected to another node or lost the connection.
-    Node { id: NodeId, node: Node },
+    Node { id: NodeId, node: NodeInfo },
     /// A client asks about the state of these groups, which run on the receiver.
     AskQuorum { request: u64, groups: Vec<RaftGroupId> },
     /// The sending shard's part of the answer to a client's DescribeQuorum request: the state of
@@ -166,7 +166,7 @@ pub struct Leader {
 
 /// The settings that a node has told about itself, and whether it is connected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Node {
+pub struct NodeInfo {
     pub endpoints: Endpoints,
     pub shards: u16,
     /// The node's rack. It is empty if the node has none.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::dense::{Job, JobSlot};
+use crate::dense::{DenseJob, JobSlot};
 use crate::journal::buffer::Buffer;
 use crate::shard::boundary::ages::AgeNotes;
 use crate::shard::boundary::bucket::BucketRequest;
@@ -78,7 +78,7 @@ pub enum Output {
     /// Run a job on dense files, away from the shard's thread. It gets an `Input::JobDone` for each
     /// of its output files, in their order, and a final one, unless the node stops. A group runs
     /// one job at a time in each job slot.
-    RunJob(Box<Job>),
+    RunJob(Box<DenseJob>),
     /// Send a request to the bucket, away from the shard's thread.
     Bucket(Box<BucketRequest>),
     /// Check batches against their schemas, or answer the schema registry.

@@ -16,7 +16,7 @@ pub enum SchemaInput {
     /// [`SchemaOutput::Answer`] with its number.
     Ask { number: u64, group: RaftGroupId, request: LogRequest },
     /// [`SchemaOutput::Check`] is done. There is a verdict for each batch, in their order.
-    Checked { number: u64, verdicts: Vec<Verdict> },
+    Checked { number: u64, verdicts: Vec<SchemaVerdict> },
 }
 
 /// An action for the threads for schemas.
@@ -68,7 +68,7 @@ pub enum LogAnswer {
 pub struct RegistryTopic {
     pub id: TopicId,
     pub group: RaftGroupId,
-    pub writer: Writer,
+    pub writer: SchemasWriter,
     /// See [`Catalog::restores`](crate::metadata::Catalog::restores).
     pub restores: u32,
     /// Whether a topic of this name in this cluster was ever promoted from a read-only copy, after
@@ -78,7 +78,7 @@ pub struct RegistryTopic {
 
 /// The kind of writer that owns the topic `_schemas`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Writer {
+pub enum SchemasWriter {
     Registry,
     Mirror,
     /// Ordinary Kafka clients, such as an external schema registry.
@@ -106,7 +106,7 @@ pub struct UncheckedBatch {
 
 /// The result of checking a batch against the registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum SchemaVerdict {
     Passed,
     /// The record with this index is bad. `why` names the record and its field.
     Mismatch {

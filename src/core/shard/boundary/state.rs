@@ -2,7 +2,7 @@
 
 /// Whether a shard starts, serves clients, or stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum Lifecycle {
     Starting,
     Serving,
     Stopping,

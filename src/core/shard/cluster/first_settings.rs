@@ -35,7 +35,7 @@ pub(crate) struct OptionsOffer {
 }
 
 /// The result of comparing the node's options with the catalog.
-pub(crate) struct Comparison {
+pub(crate) struct OptionsComparison {
     /// Whether the catalog lacks options that retain more data than its settings do.
     pub keeps_more: bool,
     /// The command that this shard must propose now.
@@ -55,7 +55,7 @@ impl Cluster {
 impl ClusterWork<'_> {
     /// Compares the node's options with the catalog. `None` if they must not be proposed again.
     #[cold]
-    pub(crate) fn compare_options(&mut self, now: Now) -> Option<Comparison> {
+    pub(crate) fn compare_options(&mut self, now: Now) -> Option<OptionsComparison> {
         let (catalog, state) = (&self.cluster.control.catalog, &mut self.cluster.options);
         let level = catalog.level();
         state.compared = Some(catalog.version);
@@ -72,7 +72,7 @@ impl ClusterWork<'_> {
             if state.taken_at.replace(level) != Some(level) && proposes {
                 self.log_options();
             }
-            return Some(Comparison { keeps_more, command: None });
+            return Some(OptionsComparison { keeps_more, command: None });
         };
         let is_due = state.propose_from <= now.time;
         if is_due {
@@ -82,7 +82,7 @@ impl ClusterWork<'_> {
         if command.is_some() {
             state.replaced = catalog.broker_config().raw.clone();
         }
-        Some(Comparison { keeps_more, command })
+        Some(OptionsComparison { keeps_more, command })
     }
 
     /// Handles the result of the options that were proposed at the time `at`. They are only refused

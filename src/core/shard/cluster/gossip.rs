@@ -10,7 +10,7 @@ use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::gossip::{
     GroupReport, InSync, NodeCatalog, Overview, ShardReport, Staleness,
 };
-use crate::shard::boundary::message::{Leader, Node, ShardMessage};
+use crate::shard::boundary::message::{Leader, NodeInfo, ShardMessage};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::work::ClusterWork;
@@ -161,7 +161,7 @@ impl ClusterWork<'_> {
     }
 
     /// Notes the state of a node, and tells the other shards.
-    pub(crate) fn spread_node(&mut self, id: NodeId, node: Node) {
+    pub(crate) fn spread_node(&mut self, id: NodeId, node: NodeInfo) {
         self.cluster.view.learn_node(id, node.clone());
         self.cluster.view.tell_shards(&ShardMessage::Node { id, node }, self.outputs);
     }

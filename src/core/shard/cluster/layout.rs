@@ -12,7 +12,7 @@ use bytes::Bytes;
 use crate::journal::source::{GroupFiles, NothingWritten};
 use crate::metadata::Layout;
 use crate::replica::Members;
-use crate::replica::members::Step;
+use crate::replica::members::MemberChange;
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -268,9 +268,10 @@ impl Holding<'_> {
             if let Some(step) = members.step_towards(wanted, node, has_all) {
                 // A voter isn't removed while another voter needs a snapshot. The remaining voters
                 // might be unable to elect a leader that sends it.
-                let is_empty =
-                    |voter: &NodeId| step != Step::Remove(*voter) && group.snapshots.needs(*voter);
-                let goes = |voter: &NodeId| step == Step::Remove(*voter);
+                let is_empty = |voter: &NodeId| {
+                    step != MemberChange::Remove(*voter) && group.snapshots.needs(*voter)
+                };
+                let goes = |voter: &NodeId| step == MemberChange::Remove(*voter);
                 if members.voters.iter().any(goes) && members.voters.iter().any(is_empty) {
                     continue;
                 }

@@ -19,7 +19,7 @@ pub(super) const PROBE: Command = Command::AllocateProducerIds { count: 0 };
 /// are told to ask again.
 const DOUBTS_MAX: usize = 16_384;
 
-type Outcome = Result<Applied, CatalogError>;
+type CommandResult = Result<Applied, CatalogError>;
 
 /// This shard's commands that may be repeated, by their request numbers.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ struct Watched {
     bytes: Rc<[u8]>,
     /// The result of the first catalog command with the same bytes as the watched command, among
     /// those that this shard has applied since it proposed the watched one.
-    seen: Option<Outcome>,
+    seen: Option<CommandResult>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ enum Doubt {
 
 /// The next step for a command that was in doubt.
 pub(super) enum Resolution {
-    Done(Outcome),
+    Done(CommandResult),
     Repeat(Command),
 }
 
@@ -76,7 +76,7 @@ impl Repeats {
     }
 
     /// This shard has applied a command of any node.
-    pub(super) fn on_applied(&mut self, command: &Command, result: &Outcome) {
+    pub(super) fn on_applied(&mut self, command: &Command, result: &CommandResult) {
         if self.watched.is_empty() {
             return;
         }
@@ -100,7 +100,7 @@ impl Repeats {
 
     /// Takes the result of a request. Returns true if the result is held back from its waiter,
     /// because the leader was lost and the command may still be committed.
-    pub(super) fn holds_back(&mut self, request: u64, result: &Outcome) -> bool {
+    pub(super) fn holds_back(&mut self, request: u64, result: &CommandResult) -> bool {
         let is_lost = matches!(result, Err(CatalogError::NoLeader));
         if self.probe.take_if(|probe| *probe == request).is_some() {
             self.move_all(

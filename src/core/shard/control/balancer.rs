@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::metadata::layout::loads::Loads;
 use crate::metadata::layout::overload::{LeaderPlan, Overload, rate_in_words};
 use crate::metadata::relief::{Measured, Relief};
-use crate::metadata::{Applied, BalanceMode, CatalogError, Command, MoveChange, Target};
+use crate::metadata::{Applied, BalanceMode, CatalogError, Command, MoveChange, MoveTarget};
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::state::State;
+use crate::shard::boundary::state::Lifecycle;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::control::reports::REPORT_LIFE;
 use crate::shard::control::traffic_window::TrafficWindow;
@@ -50,13 +50,13 @@ impl Balancer {
 }
 
 /// The commands of one decision, each with the moves that it makes.
-type Plan = Vec<(Command, Vec<BalancerMove>)>;
+type BalancerDecision = Vec<(Command, Vec<BalancerMove>)>;
 
 impl Controlling<'_> {
     /// Measures the traffic, and acts if a shard has been overloaded for long enough.
     pub(crate) fn poll_balancer(&mut self, now: Now) {
         let decides = self.groups.leads_catalog()
-            && self.state == State::Serving
+            && self.state == Lifecycle::Serving
             && self.cluster.balance_mode(self.config) > BalanceMode::Off
             && self.plane.balancer.proposed.is_empty();
         if !decides {
@@ -146,7 +146,12 @@ impl Controlling<'_> {
     }
 
     /// Plans to move leaderships away from the overloaded shards. `None` if no such move helps.
-    fn plan_leaders(&self, overloads: &[Overload], loads: &Loads, now: Now) -> Option<Plan> {
+    fn plan_leaders(
+        &self,
+        overloads: &[Overload],
+        loads: &Loads,
+        now: Now,
+    ) -> Option<BalancerDecision> {
         let layout = Some(self.cluster.control.catalog.layout())
             .filter(|_| self.cluster.view.has_others())?;
         let may_move = |group, _, to| self.is_healthy(group, to);
@@ -164,9 +169,9 @@ impl Controlling<'_> {
         Some(vec![(Command::SetLayout { layout: Box::new(next) }, moves)])
     }
 
-    fn plan_partitions(&self, overloads: &[Overload], loads: &Loads, now: Now) -> Plan {
+    fn plan_partitions(&self, overloads: &[Overload], loads: &Loads, now: Now) -> BalancerDecision {
         if self.cluster.balance_mode(self.config) < BalanceMode::All {
-            return Plan::new();
+            return BalancerDecision::new();
         }
         let catalog = &self.cluster.control.catalog;
         let layout = &catalog.layout().with_own_shards(self.config.shards);
@@ -187,13 +192,13 @@ impl Controlling<'_> {
                 way: format!("from Raft group {from} to group {to}"),
                 why: format!("it got {}, {cause}", rate_in_words(bytes_per_second)),
             };
-            let (id, target) = (topic.id, Target::Group(to));
+            let (id, target) = (topic.id, MoveTarget::Group(to));
             (Command::Move(MoveChange::Begin { id, partition, target, pins: false }), vec![made])
         };
         catalog.relief(&measured).into_iter().map(command).collect()
     }
 
-    fn propose_plan(&mut self, plan: Plan) {
+    fn propose_plan(&mut self, plan: BalancerDecision) {
         for (number, (command, moves)) in plan.into_iter().enumerate() {
             self.plane.balancer.proposed.insert(number, moves);
             let waiter = CommandWaiter::Balancer { command: number };

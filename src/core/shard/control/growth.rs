@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use crate::metadata::layout::growth::{Circumstances, Room, Seen, Supply};
+use crate::metadata::layout::growth::{Circumstances, JournalRoom, SeenNode, Supply};
 use crate::metadata::{Applied, CatalogError, Layout};
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::state::State;
+use crate::shard::boundary::state::Lifecycle;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::control::work::Controlling;
 use hutong_protocol::model::ids::NodeId;
@@ -86,14 +86,14 @@ impl Controlling<'_> {
     }
 
     /// How many more journals this node's disk and memory allow.
-    pub(crate) fn own_room(&self) -> Room {
+    pub(crate) fn own_room(&self) -> JournalRoom {
         // Shards only report the state of the disk in a cluster of several nodes. A single node
         // adds groups at its start, and uses the free space that was measured then.
         let lacks_space = match self.cluster.view.has_others() {
             true => self.plane.reports.lacks_space(),
             false => self.config.room.lacks_space,
         };
-        Room { lacks_space, ..self.config.room }
+        JournalRoom { lacks_space, ..self.config.room }
     }
 
     /// Decides anew if the layout or the circumstances have changed.
@@ -120,7 +120,7 @@ impl Controlling<'_> {
         let decides = self.groups.leads_catalog()
             && self.cluster.control.has_catalog()
             && !self.cluster.options.is_pending
-            && matches!(self.state, State::Starting | State::Serving);
+            && matches!(self.state, Lifecycle::Starting | Lifecycle::Serving);
         if !decides {
             return None;
         }
@@ -136,14 +136,14 @@ impl Controlling<'_> {
 
     /// The state of a node, for the decision to add groups. `None` if the node runs, but its gossip
     /// hasn't arrived yet.
-    fn seen(&self, id: NodeId) -> Option<Seen> {
+    fn seen(&self, id: NodeId) -> Option<SeenNode> {
         if id == self.config.node {
-            return Some(Seen::Running { shards: self.config.shards, room: self.own_room() });
+            return Some(SeenNode::Running { shards: self.config.shards, room: self.own_room() });
         }
         if !self.peers.is_up(id) {
-            return Some(Seen::Down);
+            return Some(SeenNode::Down);
         }
         let gossip = self.plane.links.gossip_of(id)?;
-        Some(Seen::Running { shards: gossip.shards, room: gossip.room })
+        Some(SeenNode::Running { shards: gossip.shards, room: gossip.room })
     }
 }

@@ -24,11 +24,11 @@ const PERIOD_MIN: Duration = Duration::from_secs(3);
 pub(crate) struct TrafficWindow {
     /// The epoch of the layout, and the length of the window, with which the samples were taken.
     taken_with: (u64, Duration),
-    samples: VecDeque<Sample>,
+    samples: VecDeque<TrafficSample>,
 }
 
 #[derive(Debug)]
-struct Sample {
+struct TrafficSample {
     at: Time,
     /// The end of each group's journal, in the order of the groups' numbers.
     ends: Vec<Position>,
@@ -59,7 +59,7 @@ impl TrafficWindow {
         if self.samples.back().is_some_and(|last| now.since(last.at) < config.delay / periods) {
             return None;
         }
-        self.samples.push_back(Sample { at: now, ends });
+        self.samples.push_back(TrafficSample { at: now, ends });
         if self.samples.len() <= periods as usize {
             return None;
         }

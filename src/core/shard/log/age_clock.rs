@@ -15,7 +15,7 @@ use std::time::Duration;
 use crate::metadata::Trashed;
 use crate::metadata::retention_rules::RetentionRules;
 use crate::shard::boundary::ages::{AgeNotes, ClockJump, Spared};
-use crate::shard::log::retention::Stored;
+use crate::shard::log::retention::RetainedPartition;
 use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
 use hutong_protocol::model::ids::FirstKey;
 use hutong_protocol::model::release::FeatureLevel;
@@ -50,7 +50,7 @@ pub(crate) struct AgeClock {
 }
 
 /// How the clocks have moved since the last reading.
-struct Change {
+struct ClockChange {
     passed_ms: i64,
     /// How far the wall clock has jumped ahead, or 0 if it hasn't jumped.
     jump_ms: i64,
@@ -72,18 +72,18 @@ impl AgeClock {
     }
 
     #[inline(always)]
-    fn change(&self, now: Now) -> Change {
+    fn change(&self, now: Now) -> ClockChange {
         let shown_ms = self.notes.as_of.map_or(0, |then| now.wallclock.0.saturating_sub(then.0));
         let Some(read_at) = self.read_at else {
             return match (-STEP_MS_MAX..=self.stop_ms_max).contains(&shown_ms) {
-                true => Change { passed_ms: shown_ms.max(0), jump_ms: 0 },
-                false => Change { passed_ms: 0, jump_ms: shown_ms },
+                true => ClockChange { passed_ms: shown_ms.max(0), jump_ms: 0 },
+                false => ClockChange { passed_ms: 0, jump_ms: shown_ms },
             };
         };
         let passed_ms = (now.time.0.saturating_sub(read_at.0) / 1_000_000) as i64;
         let step_ms = shown_ms.saturating_sub(passed_ms);
         let is_jump = !(-STEP_MS_MAX..=STEP_MS_MAX).contains(&step_ms);
-        Change { passed_ms, jump_ms: if is_jump { step_ms } else { 0 } }
+        ClockChange { passed_ms, jump_ms: if is_jump { step_ms } else { 0 } }
     }
 
     /// Whether the clock has jumped since the last reading, or hasn't been read yet.
@@ -94,7 +94,7 @@ impl AgeClock {
 
     /// Takes a reading. Returns a line for the log if the clock has jumped.
     pub fn read(&mut self, now: Now, level: FeatureLevel) -> Option<String> {
-        let Change { passed_ms, jump_ms } = self.change(now);
+        let ClockChange { passed_ms, jump_ms } = self.change(now);
         let is_first = self.read_at.replace(now.time).is_none();
         let AgeNotes { as_of, jumps, spared, arrival_times_age_ms } = &mut self.notes;
         // The level may have risen at any moment since the last reading. So the time with arrival
@@ -146,7 +146,7 @@ impl AgeClock {
         &self,
         now: Now,
         ms: i64,
-        stored: &Stored<'_>,
+        stored: &RetainedPartition<'_>,
         rules: RetentionRules,
     ) -> Option<i64> {
         if rules.has_deadline {
@@ -179,7 +179,7 @@ impl AgeClock {
     /// The timestamp of `ms` milliseconds ago, moved back so that the clock jumps of the last
     /// `within_ms` add to no age.
     fn ago_despite_jumps(&self, now: Now, ms: i64, within_ms: i64) -> i64 {
-        let Change { passed_ms, jump_ms } = self.change(now);
+        let ClockChange { passed_ms, jump_ms } = self.change(now);
         let earlier = self.notes.jumps.iter().rev();
         let within = earlier.take_while(|jump| jump.age_ms.saturating_add(passed_ms) < within_ms);
         // Finds the largest net jump ahead between any moment in that period and now. It is enough

@@ -23,7 +23,7 @@ pub struct Duplicate {
 
 /// A repeated batch whose stored batch is committed, so that the two can be compared.
 #[derive(Debug)]
-pub(crate) struct Comparison {
+pub(crate) struct BatchComparison {
     pub(crate) duplicate: Box<Duplicate>,
     /// The answer for a true duplicate, without its append time.
     pub(crate) stored: Appended,

@@ -68,7 +68,7 @@ impl Erasures {
         &mut self,
         catalog: &Catalog,
         group: RaftGroupId,
-        (moves, journal): (&moves::Store, &Journal),
+        (moves, journal): (&moves::MoveStore, &Journal),
     ) -> Option<bool> {
         let is_unchanged = self.seen_version == catalog.version && self.seen_trust == self.trust;
         if is_unchanged { None } else { self.read(catalog, group, moves, journal) }
@@ -80,7 +80,7 @@ impl Erasures {
     }
 
     /// Forces a new read of the catalog if the list in `left` is out of date.
-    pub fn follow_moves(&mut self, catalog: &Catalog, moves: &moves::Store, journal: &Journal) {
+    pub fn follow_moves(&mut self, catalog: &Catalog, moves: &moves::MoveStore, journal: &Journal) {
         if !left_in(catalog, moves, journal).eq(self.left.iter().copied()) {
             self.seen_version = u64::MAX;
         }
@@ -91,7 +91,7 @@ impl Erasures {
         &mut self,
         catalog: &Catalog,
         group: RaftGroupId,
-        moves: &moves::Store,
+        moves: &moves::MoveStore,
         journal: &Journal,
     ) -> Option<bool> {
         self.left = left_in(catalog, moves, journal).collect();
@@ -165,7 +165,7 @@ fn keys_in(
 /// journal.
 fn left_in(
     catalog: &Catalog,
-    moves: &moves::Store,
+    moves: &moves::MoveStore,
     journal: &Journal,
 ) -> impl Iterator<Item = PartitionKey> {
     let is_left = |(key, until): &(&PartitionKey, &Option<Position>)| match until {

@@ -51,7 +51,7 @@ pub(crate) fn sequence_of(header: &BatchHeader) -> Option<Sequence> {
 /// The batches that a shard has refused for a gap, until their producers send them again.
 #[derive(Debug, Default)]
 pub struct Gaps {
-    refused: BTreeMap<Stream, RefusedBatch>,
+    refused: BTreeMap<SequenceStream, RefusedBatch>,
     /// The highest id of the connections that the shard has accepted.
     newest_connection: Option<ConnectionId>,
     /// Allows the gaps in sequence numbers that a restore from the trash has caused.
@@ -61,22 +61,22 @@ pub struct Gaps {
 /// The batches that share one series of sequence numbers. Clients keep that series for a topic's
 /// name, also while no topic has the name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Stream {
+struct SequenceStream {
     producer_id: i64,
     topic: Box<[u8]>,
     partition: i32,
     epoch: i16,
 }
 
-impl Stream {
-    fn new(sequence: Sequence, topic: &[u8], partition: i32) -> Stream {
+impl SequenceStream {
+    fn new(sequence: Sequence, topic: &[u8], partition: i32) -> SequenceStream {
         let Sequence { producer_id, epoch, .. } = sequence;
-        Stream { producer_id, topic: topic.into(), partition, epoch }
+        SequenceStream { producer_id, topic: topic.into(), partition, epoch }
     }
 
     /// Sorts before all streams of a producer.
-    fn before(producer_id: i64) -> Stream {
-        Stream { producer_id, ..Stream::default() }
+    fn before(producer_id: i64) -> SequenceStream {
+        SequenceStream { producer_id, ..SequenceStream::default() }
     }
 }
 
@@ -125,7 +125,7 @@ impl Gaps {
             return Err(ProduceOutcome::OutOfOrder);
         }
         if let Some((topic, number)) = catalog.stored_partition(batch.key) {
-            let stream = Stream::new(sequence, topic.name.as_bytes(), number);
+            let stream = SequenceStream::new(sequence, topic.name.as_bytes(), number);
             if self.refused.len() < GAPS_REMEMBERED || self.refused.contains_key(&stream) {
                 let newest_connection = self.newest_connection;
                 let first_sequence = sequence.first;
@@ -159,7 +159,7 @@ impl Gaps {
         partition: i32,
     ) -> bool {
         let producer_id = sequence.producer_id;
-        let mut of_producer = (self.refused.range(Stream::before(producer_id)..))
+        let mut of_producer = (self.refused.range(SequenceStream::before(producer_id)..))
             .map(|(stream, _)| stream)
             .take_while(|stream| stream.producer_id == producer_id)
             .peekable();
@@ -173,7 +173,7 @@ impl Gaps {
             }
             return false;
         };
-        let stream = Stream::new(sequence, topic, partition);
+        let stream = SequenceStream::new(sequence, topic, partition);
         let is_first = self.refused.get(&stream).is_some_and(|refused| {
             // Any other connection may have brought an older batch before the refusal.
             let has_seen_all =

@@ -53,10 +53,10 @@ use crate::shard::log::disk_space::DiskSpace;
 use crate::shard::log::entry::{AppendedEntry, ControlItem, LogEvent, Undecodable, bytes_grown};
 use crate::shard::log::outcome::PendingProduce;
 use crate::shard::log::partitions::Partitions;
-use crate::shard::log::pending_responses::{PendingResponses, Progress};
+use crate::shard::log::pending_responses::{JournalPositions, PendingResponses};
 use crate::shard::log::request_queue::RequestQueue;
 use crate::shard::log::settled::Settled;
-use crate::shard::log::states::{Leaders, Stores};
+use crate::shard::log::states::{LeaderStates, Stores};
 use crate::shard::log::transactions::TransactionCounts;
 use crate::shard::log::vote_queue::Votes;
 use hutong_protocol::limits::{
@@ -107,7 +107,7 @@ pub struct Log {
     pub partitions: Partitions,
     pub settled: Settled,
     pub stores: Stores,
-    pub leaders: Leaders,
+    pub leaders: LeaderStates,
     transaction_counts: TransactionCounts,
     pub queue: RequestQueue,
     pub pending: PendingResponses<PendingProduce>,
@@ -130,7 +130,7 @@ pub struct Log {
     applied: Chain,
     /// Whether the entry after `applied` is committed and can't be decoded.
     is_stuck: bool,
-    progress: Progress,
+    progress: JournalPositions,
     /// The state of the disk space for the group's journal.
     pub space: DiskSpace,
     /// Whether requests found no room in the journal in the last turn.
@@ -165,7 +165,7 @@ impl Log {
         Log {
             id: parts.id,
             memory: parts.memory,
-            progress: Progress {
+            progress: JournalPositions {
                 append,
                 flush: append,
                 received: append,
@@ -176,7 +176,7 @@ impl Log {
             partitions: parts.partitions,
             settled: Settled::default(),
             stores: parts.stores,
-            leaders: Leaders::default(),
+            leaders: LeaderStates::default(),
             transaction_counts: TransactionCounts::default(),
             queue: RequestQueue::default(),
             pending: PendingResponses::default(),
@@ -391,7 +391,7 @@ impl Log {
         self.settled.packed.list = None;
         self.leaders.resign();
         self.checkpoint = CheckpointState::new(end);
-        self.progress = Progress { append: end, flush: end, received: end, commit: end };
+        self.progress = JournalPositions { append: end, flush: end, received: end, commit: end };
         self.entries.clear();
         self.lost.clear();
         self.space.go_on_from(applied.index);
@@ -523,7 +523,7 @@ impl Log {
     }
 
     /// How far each acknowledgement level has come.
-    pub fn progress(&self) -> &Progress {
+    pub fn progress(&self) -> &JournalPositions {
         &self.progress
     }
 

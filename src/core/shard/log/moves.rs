@@ -5,7 +5,7 @@
 use crate::dense::Cleaned;
 use crate::journal::format::RUN_BYTES;
 use crate::metadata::{Catalog, PartitionPlacement};
-use crate::moves::{Arrival, CopiedRange, Epochs, Fence, Record, StateSnapshot};
+use crate::moves::{Arrival, CopiedRange, Epochs, Fence, MoveRecord, StateSnapshot};
 use crate::partition::Partition;
 use crate::partition::producers::Producers;
 use crate::queues;
@@ -23,7 +23,7 @@ impl ControlItem {
     /// A control item with records about moves, and optionally a copied range of batches that goes
     /// into the same entry.
     pub(crate) fn about_moves(
-        all: &[Record],
+        all: &[MoveRecord],
         copied_range: Option<(PartitionKey, CopiedRange)>,
     ) -> Self {
         let mut records = Vec::new();
@@ -112,7 +112,7 @@ impl Log {
     /// same entry.
     pub(crate) fn record_moves(
         &mut self,
-        all: &[Record],
+        all: &[MoveRecord],
         copied_range: Option<(PartitionKey, CopiedRange)>,
     ) {
         self.control.push(ControlItem::about_moves(all, copied_range));
@@ -121,11 +121,11 @@ impl Log {
     /// Fences a moving partition, which closes it to clients. Its queues' pending state changes and
     /// all pending dead letters for it are queued first, so they precede the fence in the journal.
     pub(crate) fn fence(&mut self, key: PartitionKey, fence: Fence, has_deadline: bool) {
-        self.take_decisions::<queues::Leader>();
+        self.take_decisions::<queues::QueueLeader>();
         self.leaders.fencing = Some(key);
-        let deadline = has_deadline.then_some(Record::HasDeadline(key));
+        let deadline = has_deadline.then_some(MoveRecord::HasDeadline(key));
         self.record_moves(
-            &Vec::from_iter(deadline.into_iter().chain([Record::Fenced(key, fence)])),
+            &Vec::from_iter(deadline.into_iter().chain([MoveRecord::Fenced(key, fence)])),
             None,
         );
     }
@@ -264,8 +264,8 @@ impl LeaderEpochs<'_> {
 /// If these or the arrival times can't be decoded.
 pub(crate) fn contents(
     state_snapshot: &StateSnapshot,
-) -> Result<(Producers, queues::Store), DecodeError> {
-    let mut queues = queues::Store::default();
+) -> Result<(Producers, queues::QueueStore), DecodeError> {
+    let mut queues = queues::QueueStore::default();
     queues.load(&state_snapshot.queues)?;
     Mark::decode_all(&state_snapshot.arrival_times).try_for_each(|record| record.map(drop))?;
     Ok((Producers::decode(&state_snapshot.producers)?, queues))
@@ -279,12 +279,12 @@ impl Stores {
         records: &[u8],
         partitions: &mut Partitions,
     ) -> Result<(), DecodeError> {
-        for record in Record::decode_all(records) {
+        for record in MoveRecord::decode_all(records) {
             let record = record?;
             // A replica keeps the copy of a cancelled move until its own catalog shows the
             // cancellation. If it becomes the leader before then, it must not mistake the copy's
             // open transactions for those of its own group.
-            if let Record::Forgotten(key) = record
+            if let MoveRecord::Forgotten(key) = record
                 && self.moves.is_copying(key)
                 && let Some(copy) = partitions.by_key_mut(key)
             {

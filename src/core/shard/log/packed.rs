@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::dense::block::bytes_of;
 use crate::metadata::Catalog;
-use crate::packs::{End, PackList, Record, Store};
+use crate::packs::{PackList, PackRecord, PackStore, UploadedEnd};
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::log::Log;
@@ -25,7 +25,7 @@ use hutong_protocol::model::time::Time;
 #[derive(Debug, Default)]
 pub struct Saved {
     pub next: u32,
-    pub ends: BTreeMap<PartitionKey, End>,
+    pub ends: BTreeMap<PartitionKey, UploadedEnd>,
 }
 
 impl Saved {
@@ -41,7 +41,7 @@ impl Saved {
 pub struct Packed {
     /// The committed offset up to which each partition is in the bucket. An offset that came from a
     /// snapshot or from another member may be ahead of the replicated store.
-    ends: BTreeMap<PartitionKey, End>,
+    ends: BTreeMap<PartitionKey, UploadedEnd>,
     /// The offsets up to which the checkpoint on disk knows partitions to be in the bucket. Only
     /// those records may leave the disk, so that a restart finds none missing.
     pub saved: Saved,
@@ -89,15 +89,15 @@ impl Loss {
 impl Packed {
     /// The state of tiered storage for a replica that starts from a checkpoint. `store` is that
     /// checkpoint's information about the bucket.
-    pub fn new(store: &Store) -> Packed {
+    pub fn new(store: &PackStore) -> Packed {
         let saved = Saved { next: store.next, ends: store.ends.clone() };
         Packed { ends: store.ends.clone(), saved, ..Packed::default() }
     }
 
     /// Applies a journal run of records about packs. An error says why a record can't be decoded.
     #[cold]
-    pub(super) fn apply(&mut self, records: &[u8], store: &mut Store) -> Result<(), String> {
-        for record in Record::decode_all(records) {
+    pub(super) fn apply(&mut self, records: &[u8], store: &mut PackStore) -> Result<(), String> {
+        for record in PackRecord::decode_all(records) {
             let record = record.map_err(|why| format!("in a record about packs, {why}"))?;
             if !store.apply(&record) {
                 continue;
@@ -106,14 +106,14 @@ impl Packed {
                 list.follow(&record, store);
             }
             match record {
-                Record::Added { pack, .. } => {
+                PackRecord::Added { pack, .. } => {
                     for (key, _) in &pack.blocks {
                         if let Some(end) = store.ends.get(key) {
                             self.raise(*key, *end);
                         }
                     }
                 }
-                Record::Forgotten(keys) => {
+                PackRecord::Forgotten(keys) => {
                     for key in &keys {
                         self.ends.remove(key);
                     }
@@ -124,7 +124,7 @@ impl Packed {
         Ok(())
     }
 
-    fn raise(&mut self, key: PartitionKey, end: End) {
+    fn raise(&mut self, key: PartitionKey, end: UploadedEnd) {
         if end.next >= self.end(key) {
             self.ends.insert(key, end);
         }
@@ -134,7 +134,10 @@ impl Packed {
     /// This member applies the entry that says so before it can lead.
     pub(crate) fn hear_of(&mut self, key: PartitionKey, next: Offset) {
         if next > self.end(key) {
-            self.ends.insert(key, End { next, max_timestamp: i64::MAX, ..End::default() });
+            self.ends.insert(
+                key,
+                UploadedEnd { next, max_timestamp: i64::MAX, ..UploadedEnd::default() },
+            );
         }
     }
 
@@ -145,7 +148,7 @@ impl Packed {
         self.ends.get(&key).map_or(Offset(0), |end| end.next)
     }
 
-    pub(super) fn on_checkpoint_taken(&mut self, store: &Store) {
+    pub(super) fn on_checkpoint_taken(&mut self, store: &PackStore) {
         let is_new = (store.next, store.ends.len()) != (self.saved.next, self.saved.ends.len());
         self.saving = is_new.then(|| Saved { next: store.next, ends: store.ends.clone() });
     }

@@ -19,7 +19,7 @@ const BLOCK: u64 = 256;
 /// The positions in a group's journal that responses wait for. There is one for each
 /// acknowledgement level that has a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct JournalPositions {
     /// The end of the journal cache.
     pub append: Position,
     /// How much is on the leader's disk.
@@ -30,7 +30,7 @@ pub struct Progress {
     pub commit: Position,
 }
 
-impl Progress {
+impl JournalPositions {
     /// The position up to which an acknowledgement level is reached.
     pub fn of(&self, ack_level: AckLevel) -> Position {
         match ack_level {
@@ -53,7 +53,7 @@ pub struct PendingResponses<T> {
 
 #[derive(Debug)]
 struct Ring<T> {
-    waiting: VecDeque<Waiting<T>>,
+    waiting: VecDeque<PendingResponse<T>>,
     /// The number of the first request in the ring, counted since the ring was created.
     first: u64,
     /// For each block in the ring, a time that isn't later than its earliest deadline.
@@ -63,7 +63,7 @@ struct Ring<T> {
 }
 
 #[derive(Debug)]
-struct Waiting<T> {
+struct PendingResponse<T> {
     end: Position,
     deadline: Time,
     /// `None` once the request has expired.
@@ -92,7 +92,7 @@ impl<T> PendingResponses<T> {
 
     /// Returns all responses that `progress` allows, level by level and in the order of their
     /// positions.
-    pub fn release(&mut self, progress: &Progress, mut released: impl FnMut(T)) {
+    pub fn release(&mut self, progress: &JournalPositions, mut released: impl FnMut(T)) {
         for (ring, ack_level) in self.rings.iter_mut().zip(AckLevel::WITH_RESPONSE) {
             ring.release(progress.of(ack_level), &mut released);
         }
@@ -155,7 +155,7 @@ impl<T> Ring<T> {
             Some(earliest) => *earliest = deadline.min(*earliest),
             None => self.deadlines.push_back(deadline),
         }
-        self.waiting.push_back(Waiting { end, deadline, response: Some(response) });
+        self.waiting.push_back(PendingResponse { end, deadline, response: Some(response) });
         self.live += 1;
     }
 
@@ -213,9 +213,9 @@ mod tests {
 
     /// A simple model that keeps the requests in a list.
     #[derive(Default)]
-    struct Model(Vec<(AckLevel, Position, Time, u32)>);
+    struct ListModel(Vec<(AckLevel, Position, Time, u32)>);
 
-    impl Model {
+    impl ListModel {
         fn take(
             &mut self,
             mut pick: impl FnMut(&(AckLevel, Position, Time, u32)) -> bool,
@@ -229,21 +229,21 @@ mod tests {
     }
 
     #[derive(Clone, Debug)]
-    enum Step {
+    enum RingAction {
         Push { level: usize, grow: u64, timeout: u64, count: u16 },
         Release { append: u64, flush: u64, received: u64, commit: u64 },
         Wait { by: u64 },
     }
 
-    fn step() -> impl Strategy<Value = Step> {
+    fn step() -> impl Strategy<Value = RingAction> {
         prop_oneof![
             (0usize..4, 0u64..3, 0u64..50, 1u16..600).prop_map(|(level, grow, timeout, count)| {
-                Step::Push { level, grow, timeout, count }
+                RingAction::Push { level, grow, timeout, count }
             }),
             (0u64..9, 0u64..9, 0u64..9, 0u64..9).prop_map(|(append, flush, received, commit)| {
-                Step::Release { append, flush, received, commit }
+                RingAction::Release { append, flush, received, commit }
             }),
-            (0u64..30).prop_map(|by| Step::Wait { by }),
+            (0u64..30).prop_map(|by| RingAction::Wait { by }),
         ]
     }
 
@@ -253,15 +253,15 @@ mod tests {
             steps in prop::collection::vec(step(), 1..60),
         ) {
             let mut pending = PendingResponses::default();
-            let mut model = Model::default();
+            let mut model = ListModel::default();
             let mut end = Position(0);
             let mut now = Time(0);
             let mut number = 0;
-            let mut progress = Progress::default();
+            let mut progress = JournalPositions::default();
             for step in steps {
                 let mut got = Vec::new();
                 let expected = match step {
-                    Step::Push { level, grow, timeout, count } => {
+                    RingAction::Push { level, grow, timeout, count } => {
                         for n in 0..u64::from(count) {
                             end.0 += grow;
                             let deadline = Time(now.0 + 1 + (timeout * (n % 7)) % 50);
@@ -272,7 +272,7 @@ mod tests {
                         }
                         Vec::new()
                     }
-                    Step::Release { append, flush, received, commit } => {
+                    RingAction::Release { append, flush, received, commit } => {
                         progress.append.0 += append * 100;
                         progress.flush.0 += flush * 100;
                         progress.received.0 += received * 100;
@@ -280,7 +280,7 @@ mod tests {
                         pending.release(&progress, |response| got.push(response));
                         model.take(|(ack_level, end, _, _)| *end <= progress.of(*ack_level))
                     }
-                    Step::Wait { by } => {
+                    RingAction::Wait { by } => {
                         now.0 += by;
                         pending.expire(now, |response| got.push(response));
                         model.take(|(_, _, deadline, _)| *deadline <= now)
@@ -307,8 +307,9 @@ mod tests {
         assert!(expired.is_empty());
         pending.expire(Time(30), |response| expired.push(response));
         assert_eq!(expired, ["slow disk"]);
-        pending.release(&Progress { commit: Position(10), ..Progress::default() }, |_| {
-            panic!("what has expired is not released")
-        });
+        pending.release(
+            &JournalPositions { commit: Position(10), ..JournalPositions::default() },
+            |_| panic!("what has expired is not released"),
+        );
     }
 }

@@ -27,7 +27,7 @@ use crate::shard::boundary::config::ShardConfig;
 use crate::shard::log::Log;
 use crate::shard::log::age_clock::AgeClock;
 use crate::shard::log::partitions::PartitionSlot;
-use crate::shard::log::retention::Stored;
+use crate::shard::log::retention::RetainedPartition;
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
@@ -38,20 +38,20 @@ pub(crate) const PROOF_OVERDUE: Duration = Duration::from_secs(60);
 
 /// The end of a partition at the moment when the shard asked for a confirmation of its catalog.
 #[derive(Clone, Copy, Debug)]
-struct End {
+struct BarrierEnd {
     key: PartitionKey,
     high_watermark: Offset,
     bytes_appended: u64,
 }
 
 /// The ends of all partitions, by group and slot.
-type Ends = BTreeMap<RaftGroupId, Vec<Option<End>>>;
+type BarrierEnds = BTreeMap<RaftGroupId, Vec<Option<BarrierEnd>>>;
 
 /// The ends of a shard's partitions at the moment when it asked for a confirmation of its catalog.
 #[derive(Debug)]
 struct Noted {
     at: Time,
-    ends: Ends,
+    ends: BarrierEnds,
 }
 
 /// The read barrier of one shard. It keeps the confirmations of the shard's catalog, and turns them
@@ -85,7 +85,7 @@ pub struct BarrierProof<'a> {
     clock: &'a AgeClock,
     /// The ends of the partitions at the moment for which the catalog was confirmed to be current.
     /// `None` if this node is the only one, since its catalog is always current.
-    ends: Option<&'a Ends>,
+    ends: Option<&'a BarrierEnds>,
 }
 
 impl ReadBarrier {
@@ -126,7 +126,7 @@ impl ReadBarrier {
         }
         let ends = logs.map(|log| {
             let slots = (0..log.partitions.slot_count() as u32).map(PartitionSlot);
-            (log.id, slots.map(|slot| log.partitions.get(slot).map(End::of)).collect())
+            (log.id, slots.map(|slot| log.partitions.get(slot).map(BarrierEnd::of)).collect())
         });
         self.asked = Some(Noted { at: now, ends: ends.collect() });
         self.lacks_since.get_or_insert(now);
@@ -163,9 +163,9 @@ impl ReadBarrier {
     }
 }
 
-impl End {
-    fn of(partition: &Partition) -> End {
-        End {
+impl BarrierEnd {
+    fn of(partition: &Partition) -> BarrierEnd {
+        BarrierEnd {
             key: partition.key,
             high_watermark: partition.high_watermark(),
             bytes_appended: partition.index.bytes_appended(),
@@ -209,7 +209,7 @@ impl BarrierProof<'_> {
     pub(crate) fn retention(
         &self,
         log: &Log,
-        stored: &Stored<'_>,
+        stored: &RetainedPartition<'_>,
         rules: RetentionRules,
         Limit { ms, bytes }: Limit,
     ) -> Retention {
@@ -235,8 +235,8 @@ impl BarrierProof<'_> {
         Some(self.wallclock()?.0.saturating_sub(ms))
     }
 
-    fn noted(&self, log: &Log, partition: &Partition) -> Option<End> {
-        let Some(ends) = self.ends else { return Some(End::of(partition)) };
+    fn noted(&self, log: &Log, partition: &Partition) -> Option<BarrierEnd> {
+        let Some(ends) = self.ends else { return Some(BarrierEnd::of(partition)) };
         let PartitionSlot(slot) = log.partitions.slot(partition.key)?;
         ends.get(&log.id)?.get(slot as usize)?.filter(|end| end.key == partition.key)
     }

@@ -250,14 +250,14 @@ impl RequestQueue {
 /// The requests that wait in all groups of a shard. The totals are computed once a turn, and each
 /// request that is accepted during the turn is added to them.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Backlog {
+pub struct QueuedRequests {
     /// The size of the batches that wait to be appended.
     pub bytes: usize,
     /// How many requests wait to be appended, or for a position or a deadline.
     pub requests: usize,
 }
 
-impl Backlog {
+impl QueuedRequests {
     /// Whether the shard must stop reading requests.
     pub fn is_full(&self, bytes_max: usize) -> bool {
         self.bytes >= bytes_max

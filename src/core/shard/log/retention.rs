@@ -15,7 +15,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::metadata::retention_rules::{Limit, RetentionRules, Waiting};
+use crate::metadata::retention_rules::{Limit, QueueProtection, RetentionRules};
 use crate::metadata::{Catalog, Topic};
 use crate::partition::Partition;
 use crate::partition::index::Retention;
@@ -270,8 +270,8 @@ fn moves(
     let (mut moves, mut expiries) = (Vec::new(), Expiries::default());
     let is_held = catalog.broker_config().holds_retention;
     for partition in log.partitions.within(slots) {
-        let Some(stored) = Stored::of(log, partition, catalog) else { continue };
-        let Stored { topic, number, .. } = stored;
+        let Some(stored) = RetainedPartition::of(log, partition, catalog) else { continue };
+        let RetainedPartition { topic, number, .. } = stored;
         // A fenced partition's log start may already be in the state snapshot that is sent to its
         // copy. If it advanced here, clients would see it go back after the move.
         if log.is_closed(partition.key, catalog.version) {
@@ -281,7 +281,7 @@ fn moves(
         if is_held && !rules.has_deadline {
             continue;
         }
-        let Cut { expired, start } =
+        let RetentionCut { expired, start } =
             stored.cut(rules, |limit| proof.retention(log, &stored, rules, limit));
         expiries.note(log, partition.key, expired);
         let offset = start.min(proof.end(log, partition));
@@ -305,7 +305,7 @@ fn moves(
 
 /// A partition, with the settings and state that retention needs to judge it.
 #[derive(Clone, Copy)]
-pub(crate) struct Stored<'a> {
+pub(crate) struct RetainedPartition<'a> {
     pub catalog: &'a Catalog,
     pub topic: &'a Topic,
     pub number: i32,
@@ -317,19 +317,23 @@ pub(crate) struct Stored<'a> {
 }
 
 /// The offsets up to which retention expires and deletes a partition's records.
-pub(crate) struct Cut {
+pub(crate) struct RetentionCut {
     /// The offset before which records exceed the topic's limits, even if a queue still needs them.
     pub expired: Offset,
     /// The new log start.
     pub start: Offset,
 }
 
-impl<'a> Stored<'a> {
+impl<'a> RetainedPartition<'a> {
     /// A partition of a log. `None` if the catalog doesn't know it.
-    pub fn of(log: &'a Log, partition: &'a Partition, catalog: &'a Catalog) -> Option<Stored<'a>> {
+    pub fn of(
+        log: &'a Log,
+        partition: &'a Partition,
+        catalog: &'a Catalog,
+    ) -> Option<RetainedPartition<'a>> {
         let (topic, number) = catalog.stored_partition(partition.key)?;
         let (settled, stores, packed_end) = (&log.settled, &log.stores, log.packed_end(partition));
-        Some(Stored { catalog, topic, number, partition, settled, stores, packed_end })
+        Some(RetainedPartition { catalog, topic, number, partition, settled, stores, packed_end })
     }
 
     pub fn first_key(&self) -> FirstKey {
@@ -339,13 +343,13 @@ impl<'a> Stored<'a> {
     /// Computes how much of the partition retention deletes under these rules. Both the deletions
     /// and their previews use this function. `measure` turns a limit of age and size into what must
     /// be kept at the caller's time.
-    pub fn cut(&self, rules: RetentionRules, measure: impl Fn(Limit) -> Retention) -> Cut {
+    pub fn cut(&self, rules: RetentionRules, measure: impl Fn(Limit) -> Retention) -> RetentionCut {
         let kept_from = |limit| {
             retained_from(self.partition, self.settled, &self.stores.arrival_times, &measure(limit))
         };
         let expired = kept_from(rules.limit);
         let mut start = expired;
-        if rules.waiting == Waiting::Age {
+        if rules.waiting == QueueProtection::Age {
             let spared = spared_from(self);
             if spared < start {
                 start = spared.max(kept_from(Limit { ms: None, ..rules.limit }));
@@ -354,11 +358,11 @@ impl<'a> Stored<'a> {
         if rules.packed != Limit::NONE {
             start = start.max(kept_from(rules.packed).min(self.packed_end));
         }
-        if rules.waiting == Waiting::All {
+        if rules.waiting == QueueProtection::All {
             let finished = finished_until(self);
             start = if rules.drops_finished { finished } else { start.min(finished) };
         }
-        Cut { expired, start }
+        RetentionCut { expired, start }
     }
 }
 

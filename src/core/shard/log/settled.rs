@@ -161,7 +161,7 @@ impl Settled {
 
     /// Adapts the state of the dense files to the checkpoint from which the group continues. That
     /// is the group's own checkpoint, or the one in a snapshot.
-    pub(crate) fn adopt(&mut self, partitions: &Partitions, packs: &packs::Store) {
+    pub(crate) fn adopt(&mut self, partitions: &Partitions, packs: &packs::PackStore) {
         self.packed = Packed::new(packs);
         self.lacks_only_deleted = false;
         self.trim(partitions);

@@ -14,7 +14,7 @@ use crate::shard::log::Log;
 use crate::shard::log::arrival_times::ArrivalTimes;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::partitions::Partitions;
-use crate::transactions::{self, Ending, Leader};
+use crate::transactions::{self, Ending, TransactionLeader};
 use hutong_protocol::model::codec::DecodeError;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Term;
@@ -33,11 +33,11 @@ pub enum StateKind {
 /// The committed state of each kind.
 #[derive(Clone, Debug, Default)]
 pub struct Stores {
-    pub consumer_groups: coordinator::Store,
-    pub transactions: transactions::Store,
-    pub queues: queues::Store,
-    pub packs: packs::Store,
-    pub moves: moves::Store,
+    pub consumer_groups: coordinator::GroupStore,
+    pub transactions: transactions::TransactionStore,
+    pub queues: queues::QueueStore,
+    pub packs: packs::PackStore,
+    pub moves: moves::MoveStore,
     pub arrival_times: ArrivalTimes,
     /// The consumer groups' part of the checkpoint that is being encoded in time slices.
     pub(super) draft: Option<coordinator::store::Draft>,
@@ -46,14 +46,14 @@ pub struct Stores {
 /// The leader-only state for each kind of replicated state. It exists while this node leads the
 /// group.
 #[derive(Debug, Default)]
-pub struct Leaders {
+pub struct LeaderStates {
     pub consumer_groups: Seat<Coordinator>,
     /// The state that the group's leader keeps about transactions. It is only created once the
     /// shard has dealt with a transaction.
-    pub transactions: Seat<Leader>,
+    pub transactions: Seat<TransactionLeader>,
     /// The state that the group's leader keeps about queues. It is only created once the shard has
     /// dealt with a share group.
-    pub queues: Seat<queues::Leader>,
+    pub queues: Seat<queues::QueueLeader>,
     /// The moving partition whose fence is queued or appended, but not applied yet. The leader
     /// fences one partition at a time.
     pub fencing: Option<PartitionKey>,
@@ -83,7 +83,7 @@ impl Decided {
 pub(crate) trait Lead: Sized {
     const KIND: StateKind;
 
-    fn seat(leaders: &mut Leaders) -> &mut Seat<Self>;
+    fn seat(leaders: &mut LeaderStates) -> &mut Seat<Self>;
 
     /// The next batch to append, with what it adds to partitions.
     fn take_batch(&mut self) -> Option<Decided>;
@@ -92,7 +92,7 @@ pub(crate) trait Lead: Sized {
 impl Lead for Coordinator {
     const KIND: StateKind = StateKind::ConsumerGroups;
 
-    fn seat(leaders: &mut Leaders) -> &mut Seat<Self> {
+    fn seat(leaders: &mut LeaderStates) -> &mut Seat<Self> {
         &mut leaders.consumer_groups
     }
 
@@ -102,10 +102,10 @@ impl Lead for Coordinator {
     }
 }
 
-impl Lead for Leader {
+impl Lead for TransactionLeader {
     const KIND: StateKind = StateKind::Transactions;
 
-    fn seat(leaders: &mut Leaders) -> &mut Seat<Self> {
+    fn seat(leaders: &mut LeaderStates) -> &mut Seat<Self> {
         &mut leaders.transactions
     }
 
@@ -115,10 +115,10 @@ impl Lead for Leader {
     }
 }
 
-impl Lead for queues::Leader {
+impl Lead for queues::QueueLeader {
     const KIND: StateKind = StateKind::Queues;
 
-    fn seat(leaders: &mut Leaders) -> &mut Seat<Self> {
+    fn seat(leaders: &mut LeaderStates) -> &mut Seat<Self> {
         &mut leaders.queues
     }
 
@@ -201,7 +201,7 @@ impl Stores {
             StateKind::ConsumerGroups => self.apply_consumer_groups(&batch.records),
             StateKind::Transactions => self.apply_transactions(&batch.records),
             StateKind::Queues => self.queues.apply_all(&batch.records),
-            StateKind::Packs => packs::Record::decode_all(&batch.records)
+            StateKind::Packs => packs::PackRecord::decode_all(&batch.records)
                 .try_for_each(|record| record.map(|record| _ = self.packs.apply(&record))),
             StateKind::Moves => self.apply_moves(&batch.records, partitions),
             StateKind::ArrivalTimes => self.arrival_times.apply_all(&batch.records),
@@ -212,9 +212,9 @@ impl Stores {
     /// Applies records about consumer groups. It skips staged offsets whose transaction has ended
     /// while they waited to be appended, since nothing would ever commit or drop them.
     fn apply_consumer_groups(&mut self, records: &[u8]) -> Result<(), DecodeError> {
-        for record in coordinator::Record::decode_all(records) {
+        for record in coordinator::GroupRecord::decode_all(records) {
             let record = record?;
-            if let coordinator::Record::OffsetsStaged { producer_id, number, .. } = record
+            if let coordinator::GroupRecord::OffsetsStaged { producer_id, number, .. } = record
                 && self.transactions.opened(producer_id).is_none_or(|open| open.number != number)
             {
                 continue;
@@ -228,9 +228,9 @@ impl Stores {
     }
 
     fn apply_transactions(&mut self, records: &[u8]) -> Result<(), DecodeError> {
-        for record in transactions::Record::decode_all(records) {
+        for record in transactions::TransactionRecord::decode_all(records) {
             let record = record?;
-            if let transactions::Record::Ended { producer_id, commit } = record {
+            if let transactions::TransactionRecord::Ended { producer_id, commit } = record {
                 if let Some(draft) = &mut self.draft {
                     let store = &self.consumer_groups;
                     store.staged_by(producer_id).for_each(|id| draft.save(store, id));
@@ -243,7 +243,7 @@ impl Stores {
     }
 }
 
-impl Leaders {
+impl LeaderStates {
     /// Drops the leader-only state of all kinds, including the changes that aren't queued for the
     /// journal yet.
     pub(crate) fn resign(&mut self) {

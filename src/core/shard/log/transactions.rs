@@ -4,7 +4,7 @@ use crate::partition::Partition;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
 use crate::shard::log::partitions::Partitions;
-use crate::transactions::{Leader, Numbers};
+use crate::transactions::{Numbers, TransactionLeader};
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
@@ -67,7 +67,7 @@ impl Log {
                 partition.open_transactions().map(|(producer_id, _)| (producer_id, partition.key))
             });
             let older = if store.is_empty() { None } else { older() };
-            Leader::recover(log.id, term, store, written, older, now)
+            TransactionLeader::recover(log.id, term, store, written, older, now)
         })
     }
 

@@ -4,11 +4,11 @@
 //! share groups. By default, only retention by age waits, and only if the topic inherits that limit
 //! instead of setting its own.
 
-use crate::metadata::{AlteredStart, Catalog, Reset, Subscription};
+use crate::metadata::{AlteredStart, Catalog, Reset, ShareSubscription};
 use crate::partition::Partition;
-use crate::queues::{QueueId, Store};
+use crate::queues::{QueueId, QueueStore};
 use crate::shard::log::Log;
-use crate::shard::log::retention::Stored;
+use crate::shard::log::retention::RetainedPartition;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
@@ -16,8 +16,8 @@ const NO_LIMIT: Offset = Offset(i64::MAX);
 
 /// The offset before which all share groups of a topic have finished a partition's records. It is
 /// the log start if the topic has none.
-pub(super) fn finished_until(stored: &Stored<'_>) -> Offset {
-    let Stored { topic, number, partition, catalog, stores, .. } = *stored;
+pub(super) fn finished_until(stored: &RetainedPartition<'_>) -> Offset {
+    let RetainedPartition { topic, number, partition, catalog, stores, .. } = *stored;
     let readers = catalog.share_groups().readers(topic.id);
     let starts = readers.map(|(_, own)| start_of(own, partition.key, number, &stores.queues));
     let starts = starts.map(|start| start.unwrap_or(0));
@@ -26,8 +26,8 @@ pub(super) fn finished_until(stored: &Stored<'_>) -> Offset {
 
 /// The offset from which on some share group needs a partition's records. There is no such limit in
 /// a topic without share groups.
-pub(super) fn spared_from(stored: &Stored<'_>) -> Offset {
-    let Stored { topic, number, partition, catalog, stores, .. } = *stored;
+pub(super) fn spared_from(stored: &RetainedPartition<'_>) -> Offset {
+    let RetainedPartition { topic, number, partition, catalog, stores, .. } = *stored;
     let queues = &stores.queues;
     let starts = catalog.share_groups().readers(topic.id).filter_map(|(group, own)| {
         // A queue that hasn't begun only needs the existing records if it will begin at the
@@ -41,7 +41,12 @@ pub(super) fn spared_from(stored: &Stored<'_>) -> Offset {
 
 /// The offset before which a subscription has finished a partition's records. `None` if its queue
 /// hasn't begun, and nobody has set its start offset.
-fn start_of(own: &Subscription, key: PartitionKey, number: i32, queues: &Store) -> Option<i64> {
+fn start_of(
+    own: &ShareSubscription,
+    key: PartitionKey,
+    number: i32,
+    queues: &QueueStore,
+) -> Option<i64> {
     let altered: Option<&AlteredStart> = own.starts.get(&number);
     let wanted = altered.map_or(own.key, |altered| altered.number);
     let queue = queues.get(QueueId { partition: key, subscription: own.key });
@@ -53,7 +58,7 @@ fn start_of(own: &Subscription, key: PartitionKey, number: i32, queues: &Store) 
 fn earliest(
     starts: impl Iterator<Item = i64>,
     partition: &Partition,
-    queues: &Store,
+    queues: &QueueStore,
     catalog: &Catalog,
 ) -> Option<Offset> {
     // This node's catalog may not know yet of the newest queues in the journal. Those count as

@@ -21,14 +21,14 @@ pub(crate) struct Dials {
 
 #[derive(Debug)]
 struct Dial {
-    state: State,
+    state: DialState,
     failures: u32,
     /// The shard is dialed only once for each call of `want_once`, and not again after a failure.
     is_once: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum State {
+enum DialState {
     Waiting(Time),
     Dialing(ConnectionId),
     Connected,
@@ -40,11 +40,11 @@ impl Dials {
     /// Keeps connections to exactly these shards of a node. Existing connections stay open.
     pub fn want(&mut self, node: NodeId, places: &[RemoteShard], now: Time) {
         let unwanted = |place: &RemoteShard, dial: &Dial| {
-            place.node == node && !places.contains(place) && dial.state != State::Connected
+            place.node == node && !places.contains(place) && dial.state != DialState::Connected
         };
         self.places.retain(|place, dial| !unwanted(place, dial));
         for place in places {
-            let state = State::Waiting(now);
+            let state = DialState::Waiting(now);
             let failures = 0;
             let is_once = false;
             self.places.entry(*place).or_insert(Dial { state, failures, is_once });
@@ -53,10 +53,10 @@ impl Dials {
 
     /// Dials a shard once, unless it is already being dialed or kept connected.
     pub(crate) fn want_once(&mut self, place: RemoteShard, now: Time) {
-        let resting = Dial { state: State::Resting, failures: 0, is_once: true };
+        let resting = Dial { state: DialState::Resting, failures: 0, is_once: true };
         let dial = self.places.entry(place).or_insert(resting);
-        if dial.state == State::Resting {
-            dial.state = State::Waiting(now);
+        if dial.state == DialState::Resting {
+            dial.state = DialState::Waiting(now);
         }
     }
 
@@ -67,14 +67,14 @@ impl Dials {
 
     /// A shard that must be dialed now.
     pub fn due(&self, now: Time) -> Option<RemoteShard> {
-        let is_due = |dial: &Dial| matches!(dial.state, State::Waiting(at) if at <= now);
+        let is_due = |dial: &Dial| matches!(dial.state, DialState::Waiting(at) if at <= now);
         self.places.iter().find(|(_, dial)| is_due(dial)).map(|(place, _)| *place)
     }
 
     /// When the next shard must be dialed.
     pub fn next(&self) -> Option<Time> {
         let times = self.places.values().filter_map(|dial| match dial.state {
-            State::Waiting(at) => Some(at),
+            DialState::Waiting(at) => Some(at),
             _ => None,
         });
         times.min()
@@ -83,14 +83,14 @@ impl Dials {
     /// Records that a shard is being dialed.
     pub fn began(&mut self, place: RemoteShard, connection: ConnectionId) {
         if let Some(dial) = self.places.get_mut(&place) {
-            dial.state = State::Dialing(connection);
+            dial.state = DialState::Dialing(connection);
         }
     }
 
     /// A dialed connection is open. Returns the shard that it leads to.
     pub fn opened(&mut self, connection: ConnectionId) -> Option<RemoteShard> {
         let (place, dial) = self.find(connection)?;
-        dial.state = State::Connected;
+        dial.state = DialState::Connected;
         Some(place)
     }
 
@@ -106,7 +106,8 @@ impl Dials {
         if let Some(dial) = self.places.get_mut(&place) {
             let pause = PAUSE_MIN.saturating_mul(1 << dial.failures.min(10)).min(PAUSE_MAX);
             dial.failures += 1;
-            dial.state = if dial.is_once { State::Resting } else { State::Waiting(now + pause) };
+            dial.state =
+                if dial.is_once { DialState::Resting } else { DialState::Waiting(now + pause) };
         }
     }
 
@@ -124,7 +125,7 @@ impl Dials {
 
     fn find(&mut self, connection: ConnectionId) -> Option<(RemoteShard, &mut Dial)> {
         let mut dials = self.places.iter_mut();
-        let found = dials.find(|(_, dial)| dial.state == State::Dialing(connection))?;
+        let found = dials.find(|(_, dial)| dial.state == DialState::Dialing(connection))?;
         Some((*found.0, found.1))
     }
 }

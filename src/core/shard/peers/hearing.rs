@@ -9,8 +9,8 @@ use crate::shard::boundary::gossip::{CatalogMark, MembersTold};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::LogAnswer;
 use crate::shard::peers::hello::{ADMIN_CLIENT, Hello};
-use crate::shard::peers::kinds::{Answer, RequestKind, Senders};
-use crate::shard::peers::link::Asked;
+use crate::shard::peers::kinds::{AnswerKind, RequestKind, Senders};
+use crate::shard::peers::link::RequestPurpose;
 use crate::shard::peers::relay::ANSWERED;
 use crate::shard::peers::wire::admin_call::AdminCall;
 use crate::shard::peers::wire::gossip::Gossip;
@@ -19,7 +19,7 @@ use crate::shard::peers::wire::settled::{SettledAnswer, SettledQuestion};
 use crate::shard::peers::wire::snapshot::{Offer, PartHead, ReplicaStatus};
 use crate::shard::peers::wire::{self, NotUnderstood, Request};
 use crate::shard::peers::{Peers, hello};
-use hutong_protocol::duplex::{Frame, Frames, Kind};
+use hutong_protocol::duplex::{Frame, FrameKind, Frames};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 use hutong_protocol::model::ids::{ConnectionId, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
@@ -145,7 +145,7 @@ impl Peers {
         while let Some(frame) = frames.cut().map_err(|error| error.to_string())? {
             let Some(link) = self.links.get_mut(&connection) else { return Ok(()) };
             match frame.kind {
-                Kind::Request => {
+                FrameKind::Request => {
                     if let Some(stranger) = link.stranger {
                         let request = Request::decode(frame.payload);
                         let request = request.map_err(|error| error.to_string())?;
@@ -155,7 +155,7 @@ impl Peers {
                     link.incoming.check(frame.serial).map_err(|error| error.to_string())?;
                     self.take_request(connection, &frame, bytes, now)?;
                 }
-                Kind::Answer => {
+                FrameKind::Answer => {
                     let asked = link.outstanding.answered(frame.serial);
                     let asked = asked.map_err(|error| error.to_string())?;
                     let from = link.peer.map(|peer| peer.place.node);
@@ -192,7 +192,7 @@ impl Peers {
         let mut from = ADMIN_CLIENT;
         if let Some(kind) = request.kind() {
             from = self.sender(connection, kind)?;
-            if kind.answer() == Answer::Empty {
+            if kind.answer() == AnswerKind::Empty {
                 self.answer(reply, |_| {});
             }
         }
@@ -314,27 +314,27 @@ impl Peers {
 
     /// Handles a request to the node `from` that will get no answer: reports an empty answer to the
     /// code that waits for one. Requests that their senders retry anyway are ignored.
-    pub(super) fn on_unanswered(&mut self, from: NodeId, asked: Asked) {
+    pub(super) fn on_unanswered(&mut self, from: NodeId, asked: RequestPurpose) {
         match asked {
-            Asked::Propose { proposal } => {
+            RequestPurpose::Propose { proposal } => {
                 self.events.push(PeerEvent::Proposed { proposal, version: None });
             }
-            Asked::Settled { group, number } => {
+            RequestPurpose::Settled { group, number } => {
                 let answer = SettledAnswer::Nothing;
                 self.events.push(PeerEvent::Settled { from, group, number, answer });
             }
-            Asked::Quorum { request } => {
+            RequestPurpose::Quorum { request } => {
                 self.events.push(PeerEvent::Quorum { request, told: Bytes::new() });
             }
-            Asked::Losses { number } => {
+            RequestPurpose::Losses { number } => {
                 self.events.push(PeerEvent::Losses { number, answer: Bytes::new() });
             }
-            Asked::Schemas { number } => {
+            RequestPurpose::Schemas { number } => {
                 let answer = Box::new(LogAnswer::Retry(format!("node {from} hasn't answered")));
                 self.events.push(PeerEvent::Schemas { number, answer });
             }
-            Asked::ByRelay { to, asked } => self.on_unanswered(to, *asked),
-            Asked::Relayed { reply, .. } => self.answer(reply, |_| {}),
+            RequestPurpose::ByRelay { to, asked } => self.on_unanswered(to, *asked),
+            RequestPurpose::Relayed { reply, .. } => self.answer(reply, |_| {}),
             _ => {}
         }
     }
@@ -343,82 +343,82 @@ impl Peers {
         &mut self,
         connection: ConnectionId,
         from: Option<NodeId>,
-        asked: Asked,
+        asked: RequestPurpose,
         payload: &[u8],
         now: Time,
     ) -> Result<(), NotUnderstood> {
         match (asked, from) {
-            (Asked::Raft { group }, Some(from)) => {
+            (RequestPurpose::Raft { group }, Some(from)) => {
                 let (term, index) = wire::received(payload)?;
                 self.events.push(PeerEvent::Received { from, group, term, index });
             }
-            (Asked::Propose { proposal }, _) => {
+            (RequestPurpose::Propose { proposal }, _) => {
                 let version = wire::proposed(payload)?;
                 self.events.push(PeerEvent::Proposed { proposal, version });
             }
-            (Asked::Hello, _) => {
+            (RequestPurpose::Hello, _) => {
                 let answer = hello::hello_answer(payload)?;
                 self.on_hello_answer(connection, answer, now);
             }
-            (Asked::Mark, Some(from)) => {
+            (RequestPurpose::Mark, Some(from)) => {
                 self.events.push(PeerEvent::Marked { from, marked: wire::marked(payload)? });
             }
-            (Asked::Where { group }, Some(from)) => {
+            (RequestPurpose::Where { group }, Some(from)) => {
                 let status = ReplicaStatus::decode(payload)?;
                 self.events.push(PeerEvent::Stands { from, group, status, unasked: false });
             }
-            (Asked::CatalogEnd { round }, Some(from)) => {
+            (RequestPurpose::CatalogEnd { round }, Some(from)) => {
                 let status = ReplicaStatus::decode(payload)?;
                 self.events.push(PeerEvent::CatalogEnd { from, round, status });
             }
-            (Asked::Members { group }, _) => {
+            (RequestPurpose::Members { group }, _) => {
                 if let Some(told) = wire::members(payload)? {
                     self.heard_epoch(connection, told.epoch);
                     self.events.push(PeerEvent::Members { group, told });
                 }
             }
-            (Asked::Entry { group, at }, Some(from)) => {
+            (RequestPurpose::Entry { group, at }, Some(from)) => {
                 let bytes = (!payload.is_empty()).then(|| Bytes::copy_from_slice(payload));
                 self.events.push(PeerEvent::Entry { from, group, at, bytes });
             }
-            (Asked::Quorum { request }, _) => {
+            (RequestPurpose::Quorum { request }, _) => {
                 let told = Bytes::copy_from_slice(payload);
                 self.events.push(PeerEvent::Quorum { request, told });
             }
-            (Asked::Losses { number }, _) => {
+            (RequestPurpose::Losses { number }, _) => {
                 let answer = Bytes::copy_from_slice(payload);
                 self.events.push(PeerEvent::Losses { number, answer });
             }
-            (Asked::Schemas { number }, _) => {
+            (RequestPurpose::Schemas { number }, _) => {
                 let answer = LogAnswer::decode(payload);
                 let answer = answer.unwrap_or_else(|why| LogAnswer::Retry(why.to_string()));
                 self.events.push(PeerEvent::Schemas { number, answer: Box::new(answer) });
             }
-            (Asked::Layout, _) => {
+            (RequestPurpose::Layout, _) => {
                 let layout = wire::layout(payload)?;
                 self.events.extend(layout.map(|layout| PeerEvent::Layout(Box::new(layout))));
             }
-            (Asked::Settled { group, number }, Some(from)) => {
+            (RequestPurpose::Settled { group, number }, Some(from)) => {
                 let answer = SettledAnswer::decode(payload)?;
                 self.events.push(PeerEvent::Settled { from, group, number, answer });
             }
-            (Asked::Held { group, at }, Some(from)) => {
+            (RequestPurpose::Held { group, at }, Some(from)) => {
                 let place = JournalPlace { group, at, previous_crc: None };
                 let entry = repair::held(payload)?.map(Bytes::from);
                 self.events.extend(entry.map(|entry| PeerEvent::Given { from, place, entry }));
             }
-            (Asked::Probe, _) => {
+            (RequestPurpose::Probe, _) => {
                 self.links.entry(connection).and_modify(|link| link.is_probing = false);
             }
-            (Asked::ByRelay { to, asked }, _) => match payload.strip_prefix(&[ANSWERED]) {
+            (RequestPurpose::ByRelay { to, asked }, _) => match payload.strip_prefix(&[ANSWERED]) {
                 Some(answer) => self.take_answer(connection, Some(to), *asked, answer, now)?,
                 None => self.on_unanswered(to, *asked),
             },
-            (Asked::Relayed { reply, is_last }, _) => self.answer(reply, |out| {
+            (RequestPurpose::Relayed { reply, is_last }, _) => self.answer(reply, |out| {
                 out.extend(is_last.then_some(ANSWERED));
                 out.extend(payload);
             }),
-            (Asked::Nothing, _) | (_, None) => {}
+            (RequestPurpose::Nothing, _) | (_, None) => {}
         }
         Ok(())
     }

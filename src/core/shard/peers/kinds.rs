@@ -28,7 +28,7 @@ pub(crate) enum Senders {
 
 /// The answer that a request gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum AnswerKind {
     /// The answer has the data that the request asks for.
     Full,
     /// The answer is empty, because the request is only a notification.
@@ -77,9 +77,9 @@ macro_rules! requests {
             }
 
             /// The kind of answer that this request gets.
-            pub fn answer(self) -> Answer {
+            pub fn answer(self) -> AnswerKind {
                 match self {
-                    $(RequestKind::$kind => Answer::$answer,)*
+                    $(RequestKind::$kind => AnswerKind::$answer,)*
                 }
             }
         }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::trust::Trust;
-use hutong_protocol::duplex::{HEAD_BYTES, Incoming, Kind, Outstanding, Serial, head};
+use hutong_protocol::duplex::{FrameKind, HEAD_BYTES, Incoming, Outstanding, Serial, head};
 use hutong_protocol::limits::PEER_REQUESTS_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
 use hutong_protocol::model::position::Position;
@@ -27,7 +27,7 @@ const DOWN_AFTER: Duration = Duration::from_millis(1500);
 
 /// The purpose of a request to another node. It is kept until the answer comes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum RequestPurpose {
     Hello,
     Raft {
         group: RaftGroupId,
@@ -79,7 +79,7 @@ pub enum Asked {
     /// A request of this node, which the other side relays to the node `to`.
     ByRelay {
         to: NodeId,
-        asked: Box<Asked>,
+        asked: Box<RequestPurpose>,
     },
     /// Another node's request that this node relays. `is_last` says whether the other side of this
     /// link is the request's destination.
@@ -135,7 +135,7 @@ pub struct Link {
     pub admin_client: Option<u16>,
     /// The rights of the other side, as long as it isn't known to be a node of the cluster.
     pub trust: Trust,
-    pub outstanding: Outstanding<Asked>,
+    pub outstanding: Outstanding<RequestPurpose>,
     pub incoming: Incoming,
     /// Frames that have arrived but weren't handled yet.
     pub received: Vec<Bytes>,
@@ -189,7 +189,7 @@ impl Link {
     /// Returns false if there is no room for the request.
     pub fn ask(
         &mut self,
-        asked: Asked,
+        asked: RequestPurpose,
         payload: impl FnOnce(&mut Vec<u8>),
         buffers: Vec<ResponseSlice>,
     ) -> bool {
@@ -197,7 +197,7 @@ impl Link {
             return false;
         }
         let Some(serial) = self.outstanding.ask(asked) else { return false };
-        self.put(Kind::Request, serial, payload, buffers);
+        self.put(FrameKind::Request, serial, payload, buffers);
         true
     }
 
@@ -240,7 +240,7 @@ impl Link {
 
     /// Answers a request.
     pub fn answer(&mut self, serial: Serial, payload: impl FnOnce(&mut Vec<u8>)) {
-        self.put(Kind::Answer, serial, payload, Vec::new());
+        self.put(FrameKind::Answer, serial, payload, Vec::new());
         self.answers += 1;
     }
 
@@ -256,7 +256,7 @@ impl Link {
 
     fn put(
         &mut self,
-        kind: Kind,
+        kind: FrameKind,
         serial: Serial,
         payload: impl FnOnce(&mut Vec<u8>),
         buffers: Vec<ResponseSlice>,

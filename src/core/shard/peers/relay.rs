@@ -16,9 +16,9 @@ use crate::shard::boundary::gossip::Overview;
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
-use crate::shard::peers::kinds::{Answer, RequestKind};
-use crate::shard::peers::link::Asked;
-use crate::shard::peers::wire::{NotUnderstood, Request, Route};
+use crate::shard::peers::kinds::{AnswerKind, RequestKind};
+use crate::shard::peers::link::RequestPurpose;
+use crate::shard::peers::wire::{NotUnderstood, RelayRoute, Request};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::time::Time;
 
@@ -80,22 +80,22 @@ impl Peers {
         &mut self,
         to: NodeId,
         group: RaftGroupId,
-        asked: Asked,
+        asked: RequestPurpose,
         request: impl FnOnce(&mut Vec<u8>),
         buffers: Vec<ResponseSlice>,
     ) -> bool {
         let way = &self.relay_routes.ways[&to];
-        let route = Route { group, origin: self.hello.node, onward: way[1..].to_vec() };
+        let route = RelayRoute { group, origin: self.hello.node, onward: way[1..].to_vec() };
         let (place, asked) = (self.place_of(way[0], group), Box::new(asked));
         let wrapper = Request::Relay { route, request: &[] };
-        self.ask_with(place, Asked::ByRelay { to, asked }, &wrapper, request, buffers)
+        self.ask_with(place, RequestPurpose::ByRelay { to, asked }, &wrapper, request, buffers)
     }
 
     /// Passes a relayed request on, or handles it if it is meant for this node.
     #[cold]
     pub(super) fn on_relay(
         &mut self,
-        mut route: Route,
+        mut route: RelayRoute,
         request: &Bytes,
         reply: ReplyTo,
         now: Time,
@@ -103,13 +103,13 @@ impl Peers {
         if route.onward.is_empty() {
             let unwrapped = Request::decode(request).map_err(|error| error.to_string())?;
             let kind = unwrapped.kind().filter(|kind| may_be_relayed(*kind));
-            if kind.ok_or_else(|| NotUnderstood.to_string())?.answer() == Answer::Empty {
+            if kind.ok_or_else(|| NotUnderstood.to_string())?.answer() == AnswerKind::Empty {
                 self.answer(reply, |_| {});
             }
             return self.handle(route.origin, unwrapped, reply, request, now);
         }
         let (next, group) = (route.onward.remove(0), route.group);
-        let asked = Asked::Relayed { reply, is_last: route.onward.is_empty() };
+        let asked = RequestPurpose::Relayed { reply, is_last: route.onward.is_empty() };
         let wrapper = Request::Relay { route, request: &[] };
         let buffers = vec![ResponseSlice::Bytes(request.clone())];
         // A request is only forwarded over a link that works. If it got stuck in a silent link, its

@@ -6,7 +6,7 @@ use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::LogRequest;
 use crate::shard::peers::Peers;
-use crate::shard::peers::link::{Asked, RemoteShard};
+use crate::shard::peers::link::{RemoteShard, RequestPurpose};
 use crate::shard::peers::wire::Request;
 use crate::shard::peers::wire::gossip::Gossip;
 use crate::shard::peers::wire::repair::{JournalPlace, JournalQuestion};
@@ -32,7 +32,7 @@ impl Peers {
     ) -> bool {
         // `message` is left empty here. The closure appends it to the request, which saves a copy.
         let request = Request::Raft { group, at_once, message: &[] };
-        self.ask_member_with(to, group, Asked::Raft { group }, &request, message, buffers)
+        self.ask_member_with(to, group, RequestPurpose::Raft { group }, &request, message, buffers)
     }
 
     /// Queues a Raft message that isn't urgent. Like an answer, it is held back until something
@@ -56,7 +56,7 @@ impl Peers {
         self.ask_member(
             to,
             CATALOG_GROUP,
-            Asked::Propose { proposal },
+            RequestPurpose::Propose { proposal },
             &Request::Propose { command },
         )
     }
@@ -64,27 +64,27 @@ impl Peers {
     /// Asks a member how far its journal reaches. Returns whether the request was sent.
     pub(crate) fn ask_where(&mut self, to: NodeId, group: RaftGroupId) -> bool {
         let request = Request::Where { group };
-        self.ask_member(to, group, Asked::Where { group }, &request)
+        self.ask_member(to, group, RequestPurpose::Where { group }, &request)
     }
 
     /// Asks a node for a journal entry. Returns whether the request was sent.
     pub(crate) fn ask_entry(&mut self, to: NodeId, place: JournalPlace) -> bool {
         let JournalPlace { group, at, .. } = place;
         let request = Request::Journal(JournalQuestion::Entry(place));
-        self.ask_member(to, group, Asked::Entry { group, at }, &request)
+        self.ask_member(to, group, RequestPurpose::Entry { group, at }, &request)
     }
 
     /// Asks a node for its entry at a location, even if the node doesn't know it to be committed.
     pub(crate) fn ask_held(&mut self, to: NodeId, place: JournalPlace) {
         let JournalPlace { group, at, .. } = place;
         let request = Request::Journal(JournalQuestion::Held(place));
-        self.ask_member(to, group, Asked::Held { group, at }, &request);
+        self.ask_member(to, group, RequestPurpose::Held { group, at }, &request);
     }
 
     /// Asks the leader of a group for the group's members.
     pub(crate) fn ask_members(&mut self, to: NodeId, group: RaftGroupId) -> bool {
         let request = Request::Members { group };
-        self.ask_member(to, group, Asked::Members { group }, &request)
+        self.ask_member(to, group, RequestPurpose::Members { group }, &request)
     }
 
     /// Asks the leader of a group whether an AlterConfigs request would delete records. The answer
@@ -96,7 +96,7 @@ impl Peers {
         number: u64,
         question: &[u8],
     ) -> bool {
-        let (place, asked) = (self.place_of(to, group), Asked::Losses { number });
+        let (place, asked) = (self.place_of(to, group), RequestPurpose::Losses { number });
         !self.relay_routes.leads_to(to) && self.ask(place, asked, &Request::Losses { question })
     }
 
@@ -105,7 +105,7 @@ impl Peers {
     pub(crate) fn ask_quorum(&mut self, to: NodeId, group: RaftGroupId, request: u64) -> bool {
         // The request isn't relayed, since the protocol version of a node without a direct link is
         // unknown, and may be too old for it.
-        let (place, asked) = (self.place_of(to, group), Asked::Quorum { request });
+        let (place, asked) = (self.place_of(to, group), RequestPurpose::Quorum { request });
         !self.relay_routes.leads_to(to) && self.ask(place, asked, &Request::Quorum { group })
     }
 
@@ -142,7 +142,7 @@ impl Peers {
     pub(crate) fn tell_gossip(&mut self, to: NodeId, gossip: Gossip) {
         self.ask(
             self.place_of(to, CATALOG_GROUP),
-            Asked::Nothing,
+            RequestPurpose::Nothing,
             &Request::Gossip(Box::new(gossip)),
         );
     }
@@ -150,36 +150,36 @@ impl Peers {
     /// Asks a node where its journal of group 0 ends. The answer comes with `round`.
     pub(crate) fn ask_catalog_end(&mut self, to: NodeId, round: u64) {
         let request = Request::Where { group: CATALOG_GROUP };
-        self.ask_member(to, CATALOG_GROUP, Asked::CatalogEnd { round }, &request);
+        self.ask_member(to, CATALOG_GROUP, RequestPurpose::CatalogEnd { round }, &request);
     }
 
     fn tell_all(&mut self, request: &Request<'_>) {
         for place in self.up.keys().copied().collect::<Vec<RemoteShard>>() {
-            self.ask(place, Asked::Nothing, request);
+            self.ask(place, RequestPurpose::Nothing, request);
         }
     }
 
     /// Tells one shard of another node that this one leads a group.
     pub(crate) fn tell_leads_to(&mut self, place: RemoteShard, group: RaftGroupId, term: Term) {
-        self.ask(place, Asked::Nothing, &Request::Leads { group, term });
+        self.ask(place, RequestPurpose::Nothing, &Request::Leads { group, term });
     }
 
     /// Tells another member of a group that this node can't write to its disk now, because it
     /// `is_full` or too slow.
     pub(crate) fn tell_bad_disk(&mut self, to: NodeId, group: RaftGroupId, is_full: bool) {
         let request = Request::BadDisk { group, is_full };
-        self.ask_member(to, group, Asked::Nothing, &request);
+        self.ask_member(to, group, RequestPurpose::Nothing, &request);
     }
 
     /// Sends messages about transactions to the leader of a group.
     pub(crate) fn tell_transactions(&mut self, to: NodeId, group: RaftGroupId, messages: &[u8]) {
-        self.ask_member(to, group, Asked::Nothing, &Request::Transact { group, messages });
+        self.ask_member(to, group, RequestPurpose::Nothing, &Request::Transact { group, messages });
     }
 
     /// Sends a message about log starts to the leader of a group. It may be relayed: only a cluster
     /// of level 6 has such messages, so all nodes on the route know them.
     pub(crate) fn tell_starts(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
-        self.ask_member(to, group, Asked::Nothing, &Request::Starts { group, message });
+        self.ask_member(to, group, RequestPurpose::Nothing, &Request::Starts { group, message });
     }
 
     /// Sends a request of the schema registry to the leader of a group. The answer comes with
@@ -192,25 +192,26 @@ impl Peers {
         request: &LogRequest,
         may_relay: bool,
     ) -> bool {
-        let (asked, head) = (Asked::Schemas { number }, Request::Schemas { group, request: &[] });
+        let (asked, head) =
+            (RequestPurpose::Schemas { number }, Request::Schemas { group, request: &[] });
         (may_relay || !self.relay_routes.leads_to(to))
             && self.ask_member_with(to, group, asked, &head, |out| request.encode(out), Vec::new())
     }
 
     /// Sends a message about queues to the leader of a group.
     pub(crate) fn tell_queues(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
-        self.ask_member(to, group, Asked::Nothing, &Request::Queues { group, message });
+        self.ask_member(to, group, RequestPurpose::Nothing, &Request::Queues { group, message });
     }
 
     /// Sends a message about a move to the leader of a group.
     pub(crate) fn tell_move(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
-        self.ask_member(to, group, Asked::Nothing, &Request::Move { group, message });
+        self.ask_member(to, group, RequestPurpose::Nothing, &Request::Move { group, message });
     }
 
     /// Asks a node to mark its data directory for a level. Returns whether the request was sent.
     pub(crate) fn ask_mark(&mut self, to: NodeId, level: FeatureLevel) -> bool {
         let place = RemoteShard { node: to, shard: ShardId(0) };
-        self.ask(place, Asked::Mark, &Request::Mark { level })
+        self.ask(place, RequestPurpose::Mark, &Request::Mark { level })
     }
 
     /// Asks another member about a group's records in dense files. The answer comes with `number`.
@@ -223,13 +224,18 @@ impl Peers {
         question: SettledQuestion,
     ) -> bool {
         let request = Request::Settled { group, question };
-        self.ask_member(to, group, Asked::Settled { group, number }, &request)
+        self.ask_member(to, group, RequestPurpose::Settled { group, number }, &request)
     }
 
     /// Offers a snapshot to a member. The member answers with its replica status once it is ready.
     /// Returns whether the offer was sent.
     pub(crate) fn offer_snapshot(&mut self, to: NodeId, group: RaftGroupId, offer: Offer) -> bool {
-        self.ask_member(to, group, Asked::Where { group }, &Request::Offer { group, offer })
+        self.ask_member(
+            to,
+            group,
+            RequestPurpose::Where { group },
+            &Request::Offer { group, offer },
+        )
     }
 
     /// Sends a part of a snapshot. The member answers with its replica status once the part is on
@@ -242,7 +248,14 @@ impl Peers {
         part: ResponseSlice,
     ) -> bool {
         let request = Request::Part { group, head, bytes: &[] };
-        self.ask_member_with(to, group, Asked::Where { group }, &request, |_| {}, vec![part])
+        self.ask_member_with(
+            to,
+            group,
+            RequestPurpose::Where { group },
+            &request,
+            |_| {},
+            vec![part],
+        )
     }
 
     /// Tells the leader of a group the state of this node's replica. Returns whether that was sent.
@@ -252,7 +265,7 @@ impl Peers {
         group: RaftGroupId,
         status: ReplicaStatus,
     ) -> bool {
-        self.ask_member(to, group, Asked::Nothing, &Request::Status { group, status })
+        self.ask_member(to, group, RequestPurpose::Nothing, &Request::Status { group, status })
     }
 
     /// Answers a request. Each write wakes up the other side, so an answer that isn't urgent is
@@ -277,7 +290,7 @@ impl Peers {
         &mut self,
         to: NodeId,
         group: RaftGroupId,
-        asked: Asked,
+        asked: RequestPurpose,
         request: &Request<'_>,
     ) -> bool {
         self.ask_member_with(to, group, asked, request, |_| {}, Vec::new())
@@ -288,7 +301,7 @@ impl Peers {
         &mut self,
         to: NodeId,
         group: RaftGroupId,
-        asked: Asked,
+        asked: RequestPurpose,
         request: &Request<'_>,
         rest: impl FnOnce(&mut Vec<u8>),
         buffers: Vec<ResponseSlice>,
@@ -305,7 +318,12 @@ impl Peers {
 
     /// Sends a request. Returns whether it was sent: the shard must be connected, have room for the
     /// request, and speak a version of the protocol that has it.
-    pub(super) fn ask(&mut self, place: RemoteShard, asked: Asked, request: &Request<'_>) -> bool {
+    pub(super) fn ask(
+        &mut self,
+        place: RemoteShard,
+        asked: RequestPurpose,
+        request: &Request<'_>,
+    ) -> bool {
         self.ask_with(place, asked, request, |_| {}, Vec::new())
     }
 
@@ -314,7 +332,7 @@ impl Peers {
     pub(super) fn ask_with(
         &mut self,
         place: RemoteShard,
-        asked: Asked,
+        asked: RequestPurpose,
         request: &Request<'_>,
         rest: impl FnOnce(&mut Vec<u8>),
         buffers: Vec<ResponseSlice>,

@@ -52,8 +52,8 @@ mod gather;
 mod stale;
 
 pub use doubt::Doubt;
+use gather::EntrySequence;
 pub use gather::Gathered;
-use gather::Row;
 
 /// An intact entry that continues the checksum chain from the checkpoint. It has the fields that
 /// are needed to check the next entry.
@@ -142,13 +142,13 @@ pub enum Repaired {
 
 /// A file of the group that is repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum RepairedFile {
     Segment(SegmentId),
     Vote,
 }
 
 /// Writes to a file from this byte on, and returns once the bytes are on disk.
-pub type Write<'a> = dyn FnMut(Target, u64, &[u8]) -> Result<(), String> + 'a;
+pub type Write<'a> = dyn FnMut(RepairedFile, u64, &[u8]) -> Result<(), String> + 'a;
 
 /// A position past the end of any journal. Asking for the checksums there only tells where a
 /// journal begins and ends.
@@ -194,7 +194,7 @@ impl DamageAtStart {
     }
 
     /// Writes fetched copies of the original entries back after the last intact entry.
-    fn put_row(&self, row: &Row, write: &mut Write<'_>) -> Result<Repaired, String> {
+    fn put_row(&self, row: &EntrySequence, write: &mut Write<'_>) -> Result<Repaired, String> {
         let mut before = self.last().end;
         for (position, bytes) in row {
             self.put(before, *position, bytes, write)?;
@@ -240,7 +240,7 @@ impl DamageAtStart {
         // All members may have had the entry, and all may cut it off for its damage.
         file.held_by_all = LogIndex(0);
         let (at, slot) = file.next(file.vote);
-        write(Target::Vote, at, &slot)?;
+        write(RepairedFile::Vote, at, &slot)?;
         self.vote_file = file;
         Ok(())
     }
@@ -257,10 +257,10 @@ impl DamageAtStart {
     ) -> Result<(), String> {
         let layout = layout(self.segment_bytes);
         let (segment, byte) = layout.locate(position);
-        write(Target::Segment(segment), byte, bytes)?;
+        write(RepairedFile::Segment(segment), byte, bytes)?;
         if let Some(unused) = layout.unused_before(before, position) {
             let (segment, byte) = layout.locate(unused);
-            write(Target::Segment(segment), byte, &[0; ENTRY_ALIGN_BYTES])?;
+            write(RepairedFile::Segment(segment), byte, &[0; ENTRY_ALIGN_BYTES])?;
         }
         Ok(())
     }
@@ -414,7 +414,7 @@ pub fn rewrite_headers(
             |at| source.read(group, segment, at, &mut [0; ENTRY_ALIGN_BYTES]).is_ok();
         if !can_read(0) && can_read(segment_bytes - ENTRY_ALIGN_BYTES as u64) {
             let header = SegmentHeader { group, segment, segment_bytes, node };
-            write(Target::Segment(segment), 0, &header.encode())?;
+            write(RepairedFile::Segment(segment), 0, &header.encode())?;
             rewritten.push(segment);
         }
     }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::entry_scan::{EntryScan, Scanned};
 use super::replace::check;
-use super::{FetchedEntry, Reading, Repair, Repairs, State, limit};
+use super::{FetchedEntry, Repair, RepairReadPurpose, RepairStage, Repairs, limit};
 use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -39,7 +39,7 @@ impl Repairs {
         let Some(own) = groups.get(group) else { return Vec::new() };
         let places = self.places.range((group, Position(0))..=(group, Position(u64::MAX)));
         let told = places.filter_map(|(&(group, at), damage)| {
-            let is_given_up = matches!(damage.state, State::Hopeless { .. });
+            let is_given_up = matches!(damage.state, RepairStage::Hopeless { .. });
             let is_needed = at >= own.log.journal.start() && at < limit(own);
             let previous_crc = damage.previous_crc;
             (is_given_up && is_needed).then_some(JournalPlace { group, at, previous_crc })
@@ -71,7 +71,7 @@ impl Repair<'_> {
         let JournalPlace { group, at, .. } = place;
         let Some(own) = self.groups.get(group) else { return };
         let Some(damage) = self.repairs.places.get(&(group, at)) else { return };
-        let State::Hopeless { until } = damage.state else { return };
+        let RepairStage::Hopeless { until } = damage.state else { return };
         if self.repairs.under_way().get(&group).is_some_and(|out| *out >= REPAIRS_IN_FLIGHT_MAX) {
             // Too many repairs are under way, so the received copy of the damaged entry is dropped.
             // Its sender offers it again later, or this node asks for it again.
@@ -98,7 +98,7 @@ impl Repair<'_> {
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         let entry = Entry::of_buffer(&came.bytes, came.position);
         let place = JournalPlace { group, at: entry.end(), previous_crc: Some(entry.crc) };
-        damage.state = State::Proving { came };
+        damage.state = RepairStage::Proving { came };
         let mut scan = EntryScan::new(place, ENTRY_ALIGN_BYTES);
         let scanned = scan.begin(&own.log.journal, limit(own));
         self.on_scanned_behind(index, at, scan, scanned);
@@ -126,11 +126,11 @@ impl Repair<'_> {
         let own = self.groups.at_mut(index);
         let group = own.log.id;
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
-        let State::Proving { came } = &damage.state else { return };
+        let RepairStage::Proving { came } = &damage.state else { return };
         let last = own.log.applied();
         let is_proven = match scanned {
             Scanned::Read { position, bytes } => {
-                let reading = Reading::Behind { scan, at };
+                let reading = RepairReadPurpose::Behind { scan, at };
                 return self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
             }
             Scanned::Entries { .. } => true,
@@ -141,7 +141,7 @@ impl Repair<'_> {
         if is_proven {
             return self.put_back(index, at, came);
         }
-        damage.state = State::Hopeless { until: came.unproven.unwrap_or_default() };
+        damage.state = RepairStage::Hopeless { until: came.unproven.unwrap_or_default() };
         self.repairs.end(group, at, false);
     }
 }

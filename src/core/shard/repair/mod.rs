@@ -32,7 +32,7 @@ use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
 use crate::shard::repair::entry_scan::EntryScan;
-use crate::shard::repair::questions::Wanted;
+use crate::shard::repair::questions::QuestionKind;
 use crate::shard::repair::scrub::Scrub;
 use crate::shard::repair::trace::{Trace, TraceId};
 use crate::shard::replication::RaftGroup;
@@ -68,14 +68,14 @@ pub struct Repairs {
     has_others: bool,
     /// The damaged places, keyed by their group and by the end of the entry before the damaged one.
     places: BTreeMap<(RaftGroupId, Position), Damage>,
-    reads: BTreeMap<ReadId, Reading>,
+    reads: BTreeMap<ReadId, RepairReadPurpose>,
     next_read: u64,
     traces: BTreeMap<TraceId, Trace>,
     /// The reads for backups that are under way. One that fails shows where to look for damage.
     pub(crate) backup_reads: Vec<BackupRead>,
     /// The repairs that have ended since the waiting readers were last told, and whether each one
     /// succeeded.
-    outcomes: Vec<Outcome>,
+    outcomes: Vec<RepairOutcome>,
     /// When a repair must be continued next.
     due: Option<Time>,
     pub scrub: Scrub,
@@ -109,7 +109,7 @@ pub struct RepairMetrics {
 
 /// How the repair of a damaged entry ended.
 #[derive(Clone, Copy, Debug)]
-pub struct Outcome {
+pub struct RepairOutcome {
     pub group: RaftGroupId,
     /// The end of the entry before the damaged one.
     pub at: Position,
@@ -121,7 +121,7 @@ pub struct Outcome {
 struct Damage {
     /// The checksum of the entry before the damaged one, if known.
     previous_crc: Option<u32>,
-    state: State,
+    state: RepairStage,
     /// Nodes already asked in this round.
     asked: Vec<NodeId>,
     /// How many rounds ended without an answer from any node.
@@ -131,7 +131,7 @@ struct Damage {
 }
 
 #[derive(Debug)]
-enum State {
+enum RepairStage {
     /// The next node is yet to be asked for the damaged entry.
     New,
     Asked {
@@ -177,11 +177,11 @@ struct FetchedEntry {
 
 /// The purpose of a read.
 #[derive(Debug)]
-enum Reading {
+enum RepairReadPurpose {
     Question {
         scan: EntryScan,
         reply: ReplyTo,
-        wanted: Wanted,
+        wanted: QuestionKind,
     },
     Scrub(EntryScan),
     Trace {
@@ -246,8 +246,8 @@ impl Repairs {
             return;
         }
         for damage in self.places.values_mut() {
-            if matches!(damage.state, State::Hopeless { until: Time::NEVER }) {
-                damage.state = State::New;
+            if matches!(damage.state, RepairStage::Hopeless { until: Time::NEVER }) {
+                damage.state = RepairStage::New;
                 self.due = Some(Time(0));
             }
         }
@@ -271,11 +271,20 @@ impl Repairs {
 
     /// Builds the request to read a group's journal from a position on, and remembers the read's
     /// purpose until it is done.
-    fn read(&mut self, own: &RaftGroup, from: Position, bytes: usize, reading: Reading) -> Output {
+    fn read(
+        &mut self,
+        own: &RaftGroup,
+        from: Position,
+        bytes: usize,
+        reading: RepairReadPurpose,
+    ) -> Output {
         self.next_read += 1;
         let read = ReadId { purpose: ReadFor::Repair, number: self.next_read };
-        let user =
-            if let Reading::Scrub(_) = reading { DiskUser::Scrub } else { DiskUser::Repairs };
+        let user = if let RepairReadPurpose::Scrub(_) = reading {
+            DiskUser::Scrub
+        } else {
+            DiskUser::Repairs
+        };
         self.reads.insert(read, reading);
         let (segment, at) = own.log.journal.locate(from);
         Output::ReadJournal { group: own.log.id, read, segment, at, bytes, user }

@@ -1,7 +1,7 @@
 //! Answers questions of other nodes and tools about the journals of this shard, from its disk.
 
 use super::entry_scan::{EntryScan, Scanned};
-use super::{FoundBy, Reading, Repair, limit};
+use super::{FoundBy, Repair, RepairReadPurpose, limit};
 use crate::journal::buffer::Buffer;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::wire::repair::{
@@ -13,7 +13,7 @@ use hutong_protocol::model::position::{Position, Term};
 
 /// The kind of answer that a question about a journal asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum QuestionKind {
     /// The next entry, if it is committed.
     Entry,
     /// The next entry if it is committed. If this node leads in the given term or a later one, the
@@ -25,13 +25,15 @@ pub(super) enum Wanted {
     Sums,
 }
 
-impl Wanted {
+impl QuestionKind {
     /// The end of the entries that an answer may contain.
     pub(super) fn limit(self, group: &RaftGroup) -> Position {
         match self {
-            Wanted::Held => group.held_end(),
-            Wanted::Led(term) if leads_since(group, term) => group.log.journal.flush_position(),
-            Wanted::Entry | Wanted::Led(_) | Wanted::Sums => limit(group),
+            QuestionKind::Held => group.held_end(),
+            QuestionKind::Led(term) if leads_since(group, term) => {
+                group.log.journal.flush_position()
+            }
+            QuestionKind::Entry | QuestionKind::Led(_) | QuestionKind::Sums => limit(group),
         }
     }
 }
@@ -51,14 +53,15 @@ impl Repair<'_> {
     /// Handles a peer's query about a journal, and starts the disk read for the answer.
     pub(crate) fn on_journal_question(&mut self, question: JournalQuestion, reply: ReplyTo) {
         let (mut place, wanted) = match question {
-            JournalQuestion::Entry(place) => (place, Wanted::Entry),
-            JournalQuestion::Held(place) => (place, Wanted::Held),
-            JournalQuestion::Led(place, term) => (place, Wanted::Led(term)),
-            JournalQuestion::Sums(place) => (place, Wanted::Sums),
+            JournalQuestion::Entry(place) => (place, QuestionKind::Entry),
+            JournalQuestion::Held(place) => (place, QuestionKind::Held),
+            JournalQuestion::Led(place, term) => (place, QuestionKind::Led(term)),
+            JournalQuestion::Sums(place) => (place, QuestionKind::Sums),
         };
-        let sums = wanted == Wanted::Sums;
+        let sums = wanted == QuestionKind::Sums;
         let asked = self.repairs.reads.values();
-        let waiting = asked.filter(|reading| matches!(reading, Reading::Question { .. })).count();
+        let waiting =
+            asked.filter(|reading| matches!(reading, RepairReadPurpose::Question { .. })).count();
         let busy = waiting >= JOURNAL_QUESTIONS_MAX || self.peers.is_choked(reply.connection);
         if busy {
             return self.refuse_question(reply, wanted, NoSums::Busy);
@@ -69,7 +72,7 @@ impl Repair<'_> {
         let start = own.log.journal.start();
         place.at = own.log.journal.entry_start(place.at);
         if place.at < start {
-            let trimmed = wanted == Wanted::Held && gives_snapshot(own, &place);
+            let trimmed = wanted == QuestionKind::Held && gives_snapshot(own, &place);
             if trimmed {
                 return self.peers.answer(reply, |out| put_held(Err(NotHeld::Trimmed), out));
             }
@@ -87,10 +90,10 @@ impl Repair<'_> {
 
     /// Refuses a query. Only an answer with checksums has a field for the reason, and the others
     /// stay empty.
-    fn refuse_question(&mut self, reply: ReplyTo, wanted: Wanted, why: NoSums) {
+    fn refuse_question(&mut self, reply: ReplyTo, wanted: QuestionKind, why: NoSums) {
         self.peers.answer(reply, |out| match wanted {
-            Wanted::Sums => put_sums(Err(why), out),
-            Wanted::Entry | Wanted::Led(_) | Wanted::Held => {}
+            QuestionKind::Sums => put_sums(Err(why), out),
+            QuestionKind::Entry | QuestionKind::Led(_) | QuestionKind::Held => {}
         });
     }
 
@@ -100,7 +103,7 @@ impl Repair<'_> {
         mut scan: EntryScan,
         buffer: Option<Buffer>,
         reply: ReplyTo,
-        wanted: Wanted,
+        wanted: QuestionKind,
     ) {
         // The group may have left this node meanwhile.
         let Some(own) = self.groups.get(scan.place.group) else {
@@ -109,7 +112,7 @@ impl Repair<'_> {
         let scanned = match wanted {
             // The asking node checks a possibly uncommitted entry against its own journal. This
             // node can't check whether the entry is stale, since its Raft may not be running.
-            Wanted::Held => scan.on_read(&own.log.journal, wanted.limit(own), buffer),
+            QuestionKind::Held => scan.on_read(&own.log.journal, wanted.limit(own), buffer),
             _ => scan.on_judged_read(own, wanted.limit(own), buffer),
         };
         self.answer_question(scan, scanned, reply, wanted);
@@ -121,21 +124,23 @@ impl Repair<'_> {
         scan: EntryScan,
         scanned: Scanned,
         reply: ReplyTo,
-        wanted: Wanted,
+        wanted: QuestionKind,
     ) {
         let Some(own) = self.groups.get(scan.place.group) else { return };
         let journal = &own.log.journal;
         if let Scanned::Read { position, bytes } = scanned {
-            let reading = Reading::Question { scan, reply, wanted };
+            let reading = RepairReadPurpose::Question { scan, reply, wanted };
             return self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
         }
-        if wanted != Wanted::Sums {
+        if wanted != QuestionKind::Sums {
             return self.peers.answer(reply, |out| {
                 let Scanned::Entries { buffer, heads, .. } = &scanned else { return };
                 let entry = &buffer.bytes()[..heads[0].entry_bytes()];
                 match wanted {
-                    Wanted::Held => put_held(Ok(entry), out),
-                    Wanted::Entry | Wanted::Led(_) | Wanted::Sums => out.extend(entry),
+                    QuestionKind::Held => put_held(Ok(entry), out),
+                    QuestionKind::Entry | QuestionKind::Led(_) | QuestionKind::Sums => {
+                        out.extend(entry)
+                    }
                 }
             });
         }

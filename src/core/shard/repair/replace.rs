@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::trace::TraceId;
 use super::{
-    ANSWER_TIMEOUT, Damage, FetchedEntry, FoundBy, Outcome, PAUSE_MAX, PAUSE_MIN, Reading, Repair,
-    Repairs, State, WHOLE_PAUSE, limit,
+    ANSWER_TIMEOUT, Damage, FetchedEntry, FoundBy, PAUSE_MAX, PAUSE_MIN, Repair, RepairOutcome,
+    RepairReadPurpose, RepairStage, Repairs, WHOLE_PAUSE, limit,
 };
 use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
@@ -33,10 +33,10 @@ impl Repairs {
     ) -> bool {
         let at = group.log.journal.entry_start(at);
         if let Some(damage) = self.places.get_mut(&(group.log.id, at)) {
-            if let State::Whole { node, until } = damage.state {
+            if let RepairStage::Whole { node, until } = damage.state {
                 // A reader reports an entry as damaged that was just found equal to another node's
                 // copy. No repair can help, so the reader gets an error instead of waiting forever.
-                damage.state = State::Hopeless { until };
+                damage.state = RepairStage::Hopeless { until };
                 self.metrics.damaged += 1;
                 let line = format!(
                     "Raft group {}: the entry at position {at} is as node {node} has it, so it \
@@ -51,12 +51,12 @@ impl Repairs {
                 // Other nodes identify a damaged entry by the checksum of the entry before it. That
                 // checksum is known now, so a repair that has failed may succeed.
                 damage.previous_crc = previous_crc;
-                if matches!(damage.state, State::Hopeless { until } if until < Time::NEVER) {
-                    *damage = Damage::new(previous_crc, State::New);
+                if matches!(damage.state, RepairStage::Hopeless { until } if until < Time::NEVER) {
+                    *damage = Damage::new(previous_crc, RepairStage::New);
                     self.due = Some(Time(0));
                 }
             }
-            return !matches!(damage.state, State::Hopeless { .. });
+            return !matches!(damage.state, RepairStage::Hopeless { .. });
         }
         // A reader may report damage that was repaired after its read. No new repair is needed
         // then, since the reader is told of the finished one in this turn.
@@ -75,8 +75,8 @@ impl Repairs {
         let line = told(group, at, found_by, is_repairable);
         outputs.push_back(Output::Log { level: LogLevel::Error, line });
         let state = match is_repairable {
-            true => State::New,
-            false => State::Hopeless { until: Time::NEVER },
+            true => RepairStage::New,
+            false => RepairStage::Hopeless { until: Time::NEVER },
         };
         self.places.insert((group.log.id, at), Damage::new(previous_crc, state));
         if is_repairable {
@@ -100,7 +100,7 @@ impl Repairs {
     }
 
     pub(super) fn end(&mut self, group: RaftGroupId, at: Position, repaired: bool) {
-        self.outcomes.push(Outcome { group, at, repaired });
+        self.outcomes.push(RepairOutcome { group, at, repaired });
         self.due = Some(Time(0));
     }
 
@@ -109,7 +109,7 @@ impl Repairs {
     /// they didn't name that entry's checksum. If they are damaged, they will be reported again.
     fn acquit_behind(&mut self, group: RaftGroupId, at: Position) {
         let behind = (group, at)..=(group, Position(u64::MAX));
-        let is_given_up = |damage: &Damage| matches!(damage.state, State::Hopeless { .. });
+        let is_given_up = |damage: &Damage| matches!(damage.state, RepairStage::Hopeless { .. });
         let acquitted = self.places.extract_if(behind, |_, damage| is_given_up(damage));
         for ((group, at), _) in Vec::from_iter(acquitted) {
             self.metrics.repaired += 1;
@@ -124,7 +124,7 @@ impl Repairs {
         let pause = PAUSE_MIN.saturating_mul(1 << damage.rounds.min(10)).min(PAUSE_MAX);
         damage.rounds += 1;
         damage.asked.clear();
-        damage.state = State::Hopeless { until: now + pause };
+        damage.state = RepairStage::Hopeless { until: now + pause };
         self.end(group, at, false);
     }
 
@@ -132,7 +132,10 @@ impl Repairs {
     pub(super) fn under_way(&self) -> BTreeMap<RaftGroupId, usize> {
         let mut counts = BTreeMap::new();
         for ((group, _), damage) in &self.places {
-            if !matches!(damage.state, State::New | State::Whole { .. } | State::Hopeless { .. }) {
+            if !matches!(
+                damage.state,
+                RepairStage::New | RepairStage::Whole { .. } | RepairStage::Hopeless { .. }
+            ) {
                 *counts.entry(*group).or_default() += 1;
             }
         }
@@ -140,7 +143,7 @@ impl Repairs {
     }
 
     /// Takes the repairs that ended since the last call.
-    pub(crate) fn take_outcomes(&mut self) -> Vec<Outcome> {
+    pub(crate) fn take_outcomes(&mut self) -> Vec<RepairOutcome> {
         std::mem::take(&mut self.outcomes)
     }
 
@@ -156,18 +159,20 @@ impl Repairs {
         let under_way = self.under_way();
         let has_room = |group| under_way.get(group).is_none_or(|out| *out < REPAIRS_IN_FLIGHT_MAX);
         let times = self.places.iter().filter_map(|((group, _), damage)| match damage.state {
-            State::New => has_room(group).then_some(Time(0)),
-            State::Asked { until, .. } | State::Whole { until, .. } | State::Hopeless { until } => {
-                Some(until)
-            }
-            State::Comparing { .. } | State::Proving { .. } | State::Writing { .. } => None,
+            RepairStage::New => has_room(group).then_some(Time(0)),
+            RepairStage::Asked { until, .. }
+            | RepairStage::Whole { until, .. }
+            | RepairStage::Hopeless { until } => Some(until),
+            RepairStage::Comparing { .. }
+            | RepairStage::Proving { .. }
+            | RepairStage::Writing { .. } => None,
         });
         times.chain(self.traces.values().filter_map(|trace| trace.due())).min()
     }
 }
 
 impl Damage {
-    fn new(previous_crc: Option<u32>, state: State) -> Damage {
+    fn new(previous_crc: Option<u32>, state: RepairStage) -> Damage {
         Damage { previous_crc, state, asked: Vec::new(), rounds: 0, is_stale: false }
     }
 }
@@ -239,17 +244,19 @@ impl Repair<'_> {
         for (group, at) in keys {
             let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { continue };
             match damage.state {
-                State::Whole { until, .. } if until <= now => {
+                RepairStage::Whole { until, .. } if until <= now => {
                     self.repairs.places.remove(&(group, at));
                     continue;
                 }
-                State::Asked { until, .. } | State::Hopeless { until } if until <= now => {
-                    damage.state = State::New;
+                RepairStage::Asked { until, .. } | RepairStage::Hopeless { until }
+                    if until <= now =>
+                {
+                    damage.state = RepairStage::New;
                 }
                 _ => {}
             }
             let out = under_way.entry(group).or_default();
-            if matches!(damage.state, State::New) && *out < REPAIRS_IN_FLIGHT_MAX {
+            if matches!(damage.state, RepairStage::New) && *out < REPAIRS_IN_FLIGHT_MAX {
                 *out += usize::from(self.ask_next(group, at, now));
             }
         }
@@ -257,15 +264,15 @@ impl Repair<'_> {
 
     /// Resumes the work that has waited for the repair of an entry: checks of the chain of
     /// checksums (`trace`), the scrub, and reads for followers.
-    pub(crate) fn on_outcome(&mut self, outcome: &Outcome, now: Time) {
+    pub(crate) fn on_outcome(&mut self, outcome: &RepairOutcome, now: Time) {
         self.trace_after(outcome, now);
         self.wake_readers(outcome);
     }
 
     /// Resumes the scrub and the reads for followers, after a repair or a check of the chain of
     /// checksums (`trace`) has ended.
-    pub(super) fn wake_readers(&mut self, outcome: &Outcome) {
-        let Outcome { group, at, repaired } = *outcome;
+    pub(super) fn wake_readers(&mut self, outcome: &RepairOutcome) {
+        let RepairOutcome { group, at, repaired } = *outcome;
         self.repairs.scrub.on_outcome(group, at, repaired);
         if repaired && let Some(own) = self.groups.get_mut(group) {
             own.catch_ups_repaired();
@@ -289,7 +296,7 @@ impl Repair<'_> {
             }
             damage.asked.push(node);
             if self.peers.ask_entry(node, place) {
-                damage.state = State::Asked { node, until: now + ANSWER_TIMEOUT };
+                damage.state = RepairStage::Asked { node, until: now + ANSWER_TIMEOUT };
                 return true;
             }
         }
@@ -326,10 +333,10 @@ impl Repair<'_> {
         self.on_suspect(from, group, at, bytes.as_ref());
         let Some(own) = self.groups.get(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
-        if !matches!(damage.state, State::Asked { node, .. } if node == from) {
+        if !matches!(damage.state, RepairStage::Asked { node, .. } if node == from) {
             return;
         }
-        damage.state = State::New;
+        damage.state = RepairStage::New;
         self.repairs.due = Some(Time(0));
         let Some(bytes) = bytes else { return };
         match check(own, at, damage.previous_crc, &bytes) {
@@ -353,8 +360,8 @@ impl Repair<'_> {
         let Some(own) = self.groups.get(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
         let (position, bytes) = (came.position, came.bytes.len());
-        damage.state = State::Comparing { came };
-        let reading = Reading::Compare { group, at };
+        damage.state = RepairStage::Comparing { came };
+        let reading = RepairReadPurpose::Compare { group, at };
         self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
     }
 
@@ -369,11 +376,11 @@ impl Repair<'_> {
     ) {
         let Some(index) = self.groups.index(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
-        let State::Comparing { came } = &damage.state else { return };
+        let RepairStage::Comparing { came } = &damage.state else { return };
         if there.as_ref().is_some_and(|buffer| buffer.bytes() == &came.bytes[..]) {
             // The entry was most likely repaired after the reader had read it. The readers that
             // wait read it again.
-            damage.state = State::Whole { node: came.node, until: now.time + WHOLE_PAUSE };
+            damage.state = RepairStage::Whole { node: came.node, until: now.time + WHOLE_PAUSE };
             self.repairs.metrics.repaired += 1;
             return self.repairs.end(group, at, true);
         }
@@ -395,19 +402,21 @@ impl Repair<'_> {
         // and then finds the entry intact.
         let mut places = self.repairs.places.iter();
         let is_being_written = places.any(|((group, _), other)| match other.state {
-            State::Writing { position, .. } => (*group, position) == (own.log.id, came.position),
+            RepairStage::Writing { position, .. } => {
+                (*group, position) == (own.log.id, came.position)
+            }
             _ => false,
         });
         let Some(damage) = self.repairs.places.get_mut(&(own.log.id, at)) else { return };
         if is_being_written || came.position < own.log.journal.start() {
             damage.asked.clear();
-            damage.state = State::New;
+            damage.state = RepairStage::New;
             self.repairs.due = Some(Time(0));
             return;
         }
         let FetchedEntry { position, bytes, node, .. } = came;
         let write = own.log.journal.repair(position, buffer_of(position, &bytes));
-        damage.state = State::Writing { write, position, node };
+        damage.state = RepairStage::Writing { write, position, node };
         self.groups.at_mut(index).log.give_out(self.outputs);
     }
 
@@ -416,7 +425,7 @@ impl Repair<'_> {
         let Some(own) = self.groups.get_mut(group) else { return };
         own.log.journal.on_repaired(write);
         let found = self.repairs.places.iter().find_map(|((of, at), damage)| match damage.state {
-            State::Writing { write: out, position, node } if *of == group && out == write => {
+            RepairStage::Writing { write: out, position, node } if *of == group && out == write => {
                 Some((*at, position, node))
             }
             _ => None,
@@ -438,11 +447,15 @@ impl Repair<'_> {
     /// Passes a finished read to the repair, trace, scrub or query that has asked for it.
     pub(crate) fn on_repair_read(&mut self, read: ReadId, buffer: Option<Buffer>, now: Now) {
         match self.repairs.reads.remove(&read) {
-            Some(Reading::Compare { group, at }) => self.on_compared(group, at, buffer, now),
-            Some(Reading::Behind { scan, at }) => self.on_behind_read(scan, at, buffer),
-            Some(Reading::Trace { scan, id }) => self.on_trace_read(id, scan, buffer, now.time),
-            Some(Reading::Scrub(scan)) => self.on_scrub_read(scan, buffer, now),
-            Some(Reading::Question { scan, reply, wanted }) => {
+            Some(RepairReadPurpose::Compare { group, at }) => {
+                self.on_compared(group, at, buffer, now)
+            }
+            Some(RepairReadPurpose::Behind { scan, at }) => self.on_behind_read(scan, at, buffer),
+            Some(RepairReadPurpose::Trace { scan, id }) => {
+                self.on_trace_read(id, scan, buffer, now.time)
+            }
+            Some(RepairReadPurpose::Scrub(scan)) => self.on_scrub_read(scan, buffer, now),
+            Some(RepairReadPurpose::Question { scan, reply, wanted }) => {
                 self.on_question_read(scan, buffer, reply, wanted);
             }
             None => {}

@@ -18,7 +18,8 @@ use bytes::Bytes;
 use super::entry_scan::{EntryScan, Scanned};
 use super::replace::check;
 use super::{
-    ANSWER_TIMEOUT, FetchedEntry, FoundBy, Outcome, PAUSE_MIN, Reading, Repair, Repairs, limit,
+    ANSWER_TIMEOUT, FetchedEntry, FoundBy, PAUSE_MIN, Repair, RepairOutcome, RepairReadPurpose,
+    Repairs, limit,
 };
 use crate::journal::buffer::Buffer;
 use crate::journal::format::EntryHead;
@@ -60,14 +61,14 @@ pub(super) struct Trace {
     /// The last place at which the chain broke, and the last one that was repaired.
     broken: Option<JournalPlace>,
     repaired: Option<JournalPlace>,
-    stage: Stage,
+    stage: TraceStage,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum TraceStage {
     Due,
     Reading,
-    Asking(Search),
+    Asking(BinarySearch),
     /// The trace waits for the repair of the entry at its place.
     Waiting,
     /// The trace is over, and isn't repeated before this time.
@@ -77,7 +78,7 @@ enum Stage {
 /// The binary search for the first entry that doesn't belong to the log. For each candidate, all
 /// nodes are asked what they have in its place.
 #[derive(Debug, Default)]
-struct Search {
+struct BinarySearch {
     among: Range<usize>,
     suspect: usize,
     /// The nodes that were asked for the current candidate. The last of them may answer until
@@ -101,14 +102,14 @@ impl Trace {
     /// When the trace must be continued.
     pub fn due(&self) -> Option<Time> {
         match self.stage {
-            Stage::Due => Some(Time(0)),
-            Stage::Asking(Search { until, .. }) | Stage::Over(until) => Some(until),
-            Stage::Reading | Stage::Waiting => None,
+            TraceStage::Due => Some(Time(0)),
+            TraceStage::Asking(BinarySearch { until, .. }) | TraceStage::Over(until) => Some(until),
+            TraceStage::Reading | TraceStage::Waiting => None,
         }
     }
 
     fn is_over(&self) -> bool {
-        matches!(self.stage, Stage::Over(_))
+        matches!(self.stage, TraceStage::Over(_))
     }
 
     /// Moves the check of the chain of checksums past the entries that were just read. Returns
@@ -160,7 +161,7 @@ impl Repairs {
             earlier: ChecksumChain::default(),
             broken: None,
             repaired: None,
-            stage: Stage::Due,
+            stage: TraceStage::Due,
         };
         self.traces.insert(id, trace);
         self.due = Some(Time(0));
@@ -189,7 +190,7 @@ impl Repair<'_> {
             let trace = &self.repairs.traces[&id];
             match (self.groups.get(id.group), &trace.stage) {
                 (None, _) => self.end_trace(id, false, now),
-                (_, Stage::Asking(_)) => self.ask_for_suspect(id, now),
+                (_, TraceStage::Asking(_)) => self.ask_for_suspect(id, now),
                 (Some(own), _) => {
                     let mut scan = EntryScan::new(trace.place, READ_CHUNK_BYTES);
                     let scanned = scan.begin(&own.log.journal, limit(own));
@@ -209,7 +210,7 @@ impl Repair<'_> {
     ) {
         // The result of the read is ignored if the journal was discarded for a snapshot meanwhile.
         if let Some((own, trace)) = self.groups.get(id.group).zip(self.repairs.traces.get(&id))
-            && matches!(trace.stage, Stage::Reading)
+            && matches!(trace.stage, TraceStage::Reading)
             && trace.place == scan.place
         {
             let scanned = scan.on_judged_read(own, limit(own), buffer);
@@ -225,13 +226,13 @@ impl Repair<'_> {
             _ if trace.place.at < own.log.journal.start() => self.end_trace(id, false, now),
             Scanned::End => self.end_trace(id, false, now),
             Scanned::Read { position, bytes } => {
-                trace.stage = Stage::Reading;
-                let reading = Reading::Trace { scan, id };
+                trace.stage = TraceStage::Reading;
+                let reading = RepairReadPurpose::Trace { scan, id };
                 self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
             }
             Scanned::Entries { buffer, heads, .. } => match trace.follow(own, &heads, &buffer) {
                 true => self.end_trace(id, true, now),
-                false => trace.stage = Stage::Due,
+                false => trace.stage = TraceStage::Due,
             },
             Scanned::Bad { .. } => {
                 let is_new = trace.broken.replace(trace.place) != Some(trace.place);
@@ -240,7 +241,8 @@ impl Repair<'_> {
                 // to the log, so other nodes are first asked for the last of them, which shows that
                 // at once.
                 let suspect = among.end.saturating_sub(1);
-                trace.stage = Stage::Asking(Search { among, suspect, ..Search::default() });
+                trace.stage =
+                    TraceStage::Asking(BinarySearch { among, suspect, ..BinarySearch::default() });
             }
         }
     }
@@ -249,7 +251,7 @@ impl Repair<'_> {
     /// of them belong to the log, and the entry after them is the damaged one.
     fn ask_for_suspect(&mut self, id: TraceId, now: Time) {
         let Some(trace) = self.repairs.traces.get_mut(&id) else { return };
-        let Stage::Asking(search) = &mut trace.stage else { return };
+        let TraceStage::Asking(search) = &mut trace.stage else { return };
         while !search.among.is_empty() {
             let Suspect { place, entry } = trace.suspects[search.suspect];
             let next =
@@ -266,9 +268,13 @@ impl Repair<'_> {
                 true => search.suspect + 1..search.among.end,
                 false => search.among.start..search.suspect,
             };
-            *search = Search { suspect: among.start + among.len() / 2, among, ..Search::default() };
+            *search = BinarySearch {
+                suspect: among.start + among.len() / 2,
+                among,
+                ..BinarySearch::default()
+            };
         }
-        trace.stage = Stage::Waiting;
+        trace.stage = TraceStage::Waiting;
         let (place, by) = (trace.place, trace.found_by);
         let own = if trace.repaired == Some(place) { None } else { self.groups.get(id.group) };
         let JournalPlace { at, previous_crc, .. } = place;
@@ -289,7 +295,7 @@ impl Repair<'_> {
         let Some(own) = self.groups.get(group) else { return };
         let mut stale = None;
         for trace in self.repairs.traces.values_mut() {
-            let Stage::Asking(search) = &mut trace.stage else { continue };
+            let TraceStage::Asking(search) = &mut trace.stage else { continue };
             let Some(&Suspect { place, entry: suspect }) = trace.suspects.get(search.suspect)
             else {
                 continue;
@@ -312,7 +318,7 @@ impl Repair<'_> {
             if wins && head.crc != suspect.crc {
                 trace.suspects.truncate(search.suspect);
                 trace.place = place;
-                trace.stage = Stage::Waiting;
+                trace.stage = TraceStage::Waiting;
                 let position = head.header.position;
                 let came = FetchedEntry { position, bytes: bytes.clone(), node, unproven: None };
                 stale = Some((place.previous_crc, came));
@@ -328,13 +334,15 @@ impl Repair<'_> {
     }
 
     /// Resumes or ends the checks of the chain of checksums that have waited for an entry's repair.
-    pub(super) fn trace_after(&mut self, outcome: &Outcome, now: Time) {
-        let Outcome { group, at, repaired } = *outcome;
+    pub(super) fn trace_after(&mut self, outcome: &RepairOutcome, now: Time) {
+        let RepairOutcome { group, at, repaired } = *outcome;
         let mut failed = Vec::new();
         self.repairs.traces.retain(|id, trace| !(id.group == group && repaired && trace.is_over()));
         for (id, trace) in &mut self.repairs.traces {
-            if matches!(trace.stage, Stage::Waiting) && (id.group, trace.place.at) == (group, at) {
-                trace.stage = Stage::Due;
+            if matches!(trace.stage, TraceStage::Waiting)
+                && (id.group, trace.place.at) == (group, at)
+            {
+                trace.stage = TraceStage::Due;
                 trace.repaired = Some(trace.place);
                 if !repaired {
                     failed.push(*id);
@@ -348,7 +356,7 @@ impl Repair<'_> {
         let Some(trace) = self.repairs.traces.get_mut(&id) else { return };
         trace.suspects = VecDeque::new();
         trace.earlier = ChecksumChain::default();
-        trace.stage = Stage::Over(now + PAUSE_MIN);
-        self.wake_readers(&Outcome { group: id.group, at: id.start, repaired: is_proven });
+        trace.stage = TraceStage::Over(now + PAUSE_MIN);
+        self.wake_readers(&RepairOutcome { group: id.group, at: id.start, repaired: is_proven });
     }
 }

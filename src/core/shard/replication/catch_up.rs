@@ -45,7 +45,7 @@ pub struct CatchUps {
 
 #[derive(Debug, Default)]
 struct CatchUp {
-    state: State,
+    state: CatchUpStage,
     /// The last entry that was sent to the member, or that its journal shares with the leader's.
     sent: Chain,
     /// The last entry that the member has applied. Reading begins there if the member's last entry
@@ -60,7 +60,7 @@ struct CatchUp {
 
 /// The state of a member that is being brought up to date.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum State {
+enum CatchUpStage {
     /// The member has been asked where its journal ends.
     #[default]
     Asked,
@@ -88,7 +88,7 @@ impl CatchUps {
     /// member is under way.
     pub(super) fn feeding(&self, member: NodeId) -> Option<(Position, bool)> {
         let up = self.members.get(&member)?;
-        let State::Fed(feed) = up.state else { return None };
+        let CatchUpStage::Fed(feed) = up.state else { return None };
         Some((up.sent.end, feed.reading().is_some()))
     }
 }
@@ -165,7 +165,7 @@ impl RaftGroup {
         for up in self.catch_ups.members.values_mut() {
             // A member doesn't count as silent while its next entries are read from this node's
             // disk, since it has nothing to answer meanwhile.
-            if matches!(up.state, State::Fed(feed) if feed.reading().is_some()) {
+            if matches!(up.state, CatchUpStage::Fed(feed) if feed.reading().is_some()) {
                 up.heard = now;
             }
         }
@@ -173,7 +173,11 @@ impl RaftGroup {
         self.catch_ups.members.retain(|node, up| lagging.contains_key(node) && is_in_time(up));
         for (to, is_heard) in lagging {
             if is_heard && let Entry::Vacant(free) = self.catch_ups.members.entry(to) {
-                free.insert(CatchUp { state: State::Asked, heard: now, ..CatchUp::default() });
+                free.insert(CatchUp {
+                    state: CatchUpStage::Asked,
+                    heard: now,
+                    ..CatchUp::default()
+                });
                 work.push(CatchUpWork::Ask { to });
             }
         }
@@ -181,8 +185,8 @@ impl RaftGroup {
         work.extend(self.read_on(recent_from));
         for (&node, up) in &self.catch_ups.members {
             match up.state {
-                State::Trimmed => self.snapshots.want(node, up.reach, now),
-                State::Damaged => self.snapshots.on_damage_behind(node),
+                CatchUpStage::Trimmed => self.snapshots.want(node, up.reach, now),
+                CatchUpStage::Damaged => self.snapshots.on_damage_behind(node),
                 _ => {}
             }
         }
@@ -232,7 +236,7 @@ impl RaftGroup {
         let mut work = Vec::new();
         let CatchUps { members, next_read, .. } = &mut self.catch_ups;
         for up in members.values_mut() {
-            let State::Fed(feed) = &mut up.state else { continue };
+            let CatchUpStage::Fed(feed) = &mut up.state else { continue };
             if feed.reading().is_some()
                 || up.in_flight.len() >= IN_FLIGHT_MAX
                 || up.sent.index.0 + 1 >= recent_from.0
@@ -249,7 +253,7 @@ impl RaftGroup {
     /// Resumes catching up after damaged entries were repaired. The members that needed them are
     /// asked again where their journals end.
     pub(crate) fn catch_ups_repaired(&mut self) {
-        self.catch_ups.members.retain(|_, up| up.state != State::Damaged);
+        self.catch_ups.members.retain(|_, up| up.state != CatchUpStage::Damaged);
         self.snapshots_repaired();
     }
 
@@ -262,16 +266,16 @@ impl RaftGroup {
     /// installed or refused one.
     pub(crate) fn ask_again(&mut self, member: NodeId) {
         if let Some(up) = self.catch_ups.members.get_mut(&member)
-            && up.state == State::Trimmed
+            && up.state == CatchUpStage::Trimmed
         {
-            up.state = State::Asked;
+            up.state = CatchUpStage::Asked;
         }
     }
 
     /// Handles a member's report of where its journal ends, and begins to send what it lacks.
     pub(super) fn on_reach(&mut self, from: NodeId, reach: Reach, now: Time) -> Vec<CatchUpWork> {
         let Some(up) = self.catch_ups.members.get_mut(&from) else { return Vec::new() };
-        if up.state != State::Asked {
+        if up.state != CatchUpStage::Asked {
             return Vec::new();
         }
         up.heard = now;
@@ -289,7 +293,7 @@ impl RaftGroup {
         }
         let Some(message) = self.hand_to_raft(from) else { return self.catch_up(now) };
         if let Some(up) = self.catch_ups.members.get_mut(&from) {
-            up.state = State::Asked;
+            up.state = CatchUpStage::Asked;
         }
         vec![message]
     }
@@ -301,7 +305,7 @@ impl RaftGroup {
         let recent_from = self.recent_from();
         let reaches = |sent: Chain| sent.index.0 + 1 >= recent_from.0;
         let up = self.catch_ups.members.get(&node)?;
-        if up.state == State::Probe {
+        if up.state == CatchUpStage::Probe {
             return None;
         }
         let mut sent = up.sent;
@@ -339,8 +343,8 @@ impl RaftGroup {
                 && self.log.journal.caches_entry_behind(end, up.sent.crc)
         };
         up.state = match has_some && (at >= self.log.journal.start() || is_cached()) {
-            true => State::Fed(Feed::new(at)),
-            false => State::Trimmed,
+            true => CatchUpStage::Fed(Feed::new(at)),
+            false => CatchUpStage::Trimmed,
         };
     }
 
@@ -355,7 +359,7 @@ impl RaftGroup {
         let Some(applied) = up.applied else { return };
         let may_have = applied.index < own.index && own.index <= up.reach.last.index;
         if may_have && matched < own.index && probed.insert(node) {
-            up.state = State::Probe;
+            up.state = CatchUpStage::Probe;
             return;
         }
         up.applied = None;
@@ -363,13 +367,13 @@ impl RaftGroup {
         self.begin_behind(node);
     }
 
-    /// Asks the members in `State::Probe` whether they have the leader's last applied entry. Raft
-    /// records their answers. After a timeout they are asked again where their journals end.
+    /// Asks the members in `CatchUpStage::Probe` whether they have the leader's last applied entry.
+    /// Raft records their answers. After a timeout they are asked again where their journals end.
     fn probe(&mut self, now: Time) -> Vec<CatchUpWork> {
         let mut nodes = Vec::new();
         for (node, up) in &mut self.catch_ups.members {
-            if up.state == State::Probe {
-                up.state = State::Asked;
+            if up.state == CatchUpStage::Probe {
+                up.state = CatchUpStage::Asked;
                 up.heard = now;
                 nodes.push(*node);
             }
@@ -412,7 +416,7 @@ impl RaftGroup {
             self.try_later(node, now);
             return if is_damaged { self.give_way(at) } else { None };
         }
-        up.state = State::Damaged;
+        up.state = CatchUpStage::Damaged;
         Some(CatchUpWork::Damaged { at, previous_crc: Some(up.sent.crc) })
     }
 
@@ -469,8 +473,9 @@ impl RaftGroup {
     ) -> Vec<CatchUpWork> {
         self.lead_in_this_term();
         let mut members = self.catch_ups.members.iter();
-        let found = members
-            .find(|(_, up)| matches!(up.state, State::Fed(feed) if feed.reading() == Some(read)));
+        let found = members.find(
+            |(_, up)| matches!(up.state, CatchUpStage::Fed(feed) if feed.reading() == Some(read)),
+        );
         let Some((&node, _)) = found else { return Vec::new() };
         let mut work: Vec<_> = self.send_read(node, buffer, now).into_iter().collect();
         if let [CatchUpWork::Doubted(at)] = work[..] {
@@ -486,7 +491,7 @@ impl RaftGroup {
 
     fn try_later(&mut self, node: NodeId, now: Time) {
         if let Some(up) = self.catch_ups.members.get_mut(&node) {
-            up.state = State::Resting;
+            up.state = CatchUpStage::Resting;
             up.heard = now;
         }
     }
@@ -501,7 +506,7 @@ impl RaftGroup {
     ) -> Option<CatchUpWork> {
         let up = self.catch_ups.members.get_mut(&node)?;
         let journal = &self.log.journal;
-        let State::Fed(feed) = &mut up.state else { return None };
+        let CatchUpStage::Fed(feed) = &mut up.state else { return None };
         let judge = Judge { log: &self.log, traced: &self.checksum_chain };
         match feed.on_read(&judge, buffer.as_ref(), Some(up.sent), journal.flush_position()) {
             Fed::Entries { heads, last, bytes } => {
@@ -515,7 +520,7 @@ impl RaftGroup {
             }
             Fed::Again => None,
             Fed::Unproven(place) => {
-                up.state = State::Damaged;
+                up.state = CatchUpStage::Damaged;
                 Some(CatchUpWork::Unproven(place))
             }
             Fed::Missing { at, .. } if at < journal.start() => {

@@ -40,7 +40,7 @@ pub(crate) struct CatchUpRates {
 
 /// One measurement of a member's lag.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sample {
+pub(super) struct LagSample {
     pub time: Time,
     pub lag_bytes: u64,
     /// The end of the leader's journal.
@@ -60,7 +60,7 @@ pub(super) struct CatchUpRate {
     pub served_at: Option<Time>,
     /// The beginning of the current period. `None` while Raft's own messages serve the member, or
     /// none reach it.
-    began: Option<Sample>,
+    began: Option<LagSample>,
     samples: u32,
     /// In how many of those samples the member waited for this node's disk.
     waiting_samples: u32,
@@ -69,7 +69,7 @@ pub(super) struct CatchUpRate {
     pub bytes_per_second: Option<i64>,
     /// The sample since which the member has waited for this node's disk, and has failed to catch
     /// up.
-    losing_since: Option<Sample>,
+    losing_since: Option<LagSample>,
     outranks_producers: bool,
     throttle: Option<Throttle>,
 }
@@ -89,9 +89,9 @@ struct Throttle {
     rate_min: u64,
 }
 
-impl Sample {
+impl LagSample {
     /// Whether the lag has shrunk since an earlier sample, by this many percent of the writes.
-    fn has_gained(&self, earlier: &Sample, percent: i64) -> bool {
+    fn has_gained(&self, earlier: &LagSample, percent: i64) -> bool {
         let written = self.append.0 as i64 - earlier.append.0 as i64;
         earlier.lag_bytes as i64 - self.lag_bytes as i64 > written / 100 * percent
     }
@@ -110,7 +110,7 @@ impl CatchUpRate {
     /// Adds a sample of a member that is being brought up to date. At the end of a period, it
     /// updates the catch-up rate, and escalates or relaxes. The leader's disk counts as the cause
     /// of the lag if the member waited for it in two thirds of the samples.
-    pub fn note(&mut self, now: Sample) {
+    pub fn note(&mut self, now: LagSample) {
         let began = *self.began.get_or_insert(now);
         self.samples += 1;
         self.waiting_samples += u32::from(now.waits_for_disk);

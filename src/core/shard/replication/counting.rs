@@ -72,13 +72,13 @@ pub(crate) struct Lag {
     is_in_sync: bool,
     /// This node's disk has everything that the leader had at this time.
     reached: Time,
-    question: Option<Question>,
+    question: Option<CountingQuestion>,
     next_question: Time,
     leaderless_since: Option<Time>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Question {
+struct CountingQuestion {
     term: Term,
     /// When the leader was first asked where its journal ends.
     at: Time,
@@ -175,7 +175,7 @@ impl RaftGroup {
         if now < lag.next_question {
             return None;
         }
-        let question = lag.question.get_or_insert(Question { term, at: now, goal: None });
+        let question = lag.question.get_or_insert(CountingQuestion { term, at: now, goal: None });
         if question.goal.is_some() {
             return None;
         }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
-use crate::replica::{Descriptor, Incoming, LostEntries, Outgoing, Work};
+use crate::replica::{Descriptor, Incoming, LostEntries, Outgoing, RaftWork};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::entry::{ControlItem, bytes_grown};
 use crate::shard::log::replay::replay;
@@ -66,7 +66,7 @@ impl ReceivedAnswer {
 /// A leader's message that waits for its turn to be appended, with the bytes of its entries. A
 /// message without entries was already answered, and only waits to keep its order.
 #[derive(Debug)]
-struct Waiting {
+struct WaitingAppend {
     incoming: Incoming,
     payload: Bytes,
     reply: Option<ReplyTo>,
@@ -75,7 +75,7 @@ struct Waiting {
 /// A member's queue of incoming Raft messages, and the work in progress on them.
 #[derive(Debug, Default)]
 pub struct Following {
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<WaitingAppend>,
     waiting_bytes: usize,
     /// The entries of the message that Raft handled last, until they are appended.
     staged: VecDeque<Staged>,
@@ -85,7 +85,7 @@ pub struct Following {
     /// turn's entries are applied.
     handover: Option<Box<Incoming>>,
     /// Raft's work that waits for room in the journal.
-    blocked: Option<Work>,
+    blocked: Option<RaftWork>,
     /// The entries that were just truncated, until the shard is told.
     cut: Option<Truncated>,
     /// Whether this member refuses entries because the node is stopping.
@@ -130,7 +130,7 @@ impl Following {
         if self.waiting.back().is_some_and(|last| !last.incoming.brings_entries()) {
             self.waiting.pop_back();
         }
-        self.waiting.push_back(Waiting { incoming, payload: Bytes::new(), reply: None });
+        self.waiting.push_back(WaitingAppend { incoming, payload: Bytes::new(), reply: None });
     }
 
     /// Whether this member no longer takes part in its group.
@@ -189,7 +189,7 @@ impl RaftGroup {
             return Some(refused);
         }
         following.waiting_bytes += payload.len();
-        following.waiting.push_back(Waiting { incoming, payload, reply: Some(reply) });
+        following.waiting.push_back(WaitingAppend { incoming, payload, reply: Some(reply) });
         None
     }
 
@@ -277,12 +277,12 @@ impl RaftGroup {
     /// Does one piece of Raft's work.
     fn carry_out(
         &mut self,
-        work: Work,
+        work: RaftWork,
         now: Now,
         is_deleted: &impl Fn(PartitionKey) -> bool,
     ) -> Result<(), String> {
         match work {
-            Work::AppendEmpty { term, index } => {
+            RaftWork::AppendEmpty { term, index } => {
                 // A new leader reopens its last segment if that was closed, so that its first entry
                 // finds room. The previous leader may have moved on to a segment for which this
                 // disk has no room.
@@ -291,7 +291,7 @@ impl RaftGroup {
                     self.following.blocked = Some(work);
                 }
             }
-            Work::Append { term, index, place } => {
+            RaftWork::Append { term, index, place } => {
                 self.log.journal.expect(place.position, place.bytes as usize);
                 if self.log.journal.make_room(place.bytes as usize).is_err() {
                     self.following.blocked = Some(work);
@@ -299,8 +299,8 @@ impl RaftGroup {
                     self.append_staged(term, index, place, now, is_deleted)?;
                 }
             }
-            Work::Truncate { from, to } => self.truncate(from, to),
-            Work::WriteVote(vote) => self.log.wants_vote(vote),
+            RaftWork::Truncate { from, to } => self.truncate(from, to),
+            RaftWork::WriteVote(vote) => self.log.wants_vote(vote),
         }
         Ok(())
     }
@@ -308,7 +308,7 @@ impl RaftGroup {
     /// Hands the next waiting message to Raft. Returns whether there was one.
     fn take_waiting(&mut self) -> bool {
         let Some(waiting) = self.following.waiting.pop_front() else { return false };
-        let Waiting { incoming, payload, reply } = waiting;
+        let WaitingAppend { incoming, payload, reply } = waiting;
         let Some(reply) = reply else {
             self.step(incoming);
             return true;

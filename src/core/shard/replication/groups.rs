@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::coordinator::Coordinator;
-use crate::shard::log::request_queue::Backlog;
+use crate::shard::log::request_queue::QueuedRequests;
 use crate::shard::replication::{Activity, RaftGroup};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::time::Time;
@@ -163,8 +163,8 @@ impl RaftGroups {
     }
 
     /// The requests that wait in all groups of the shard.
-    pub fn backlog(&self) -> Backlog {
-        Backlog { bytes: self.queued_bytes(), requests: self.waiting_requests() }
+    pub fn backlog(&self) -> QueuedRequests {
+        QueuedRequests { bytes: self.queued_bytes(), requests: self.waiting_requests() }
     }
 
     /// How many bytes of requests wait to be appended.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
-use crate::shard::replication::catch_up_rates::{CatchUpRate, Help, Sample};
+use crate::shard::replication::catch_up_rates::{CatchUpRate, Help, LagSample};
 use hutong_protocol::kafka::replica_lag::ReplicaLag;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::Position;
@@ -84,7 +84,7 @@ impl RaftGroup {
         rate.end = end;
         rate.lag_bytes = in_snapshot.map(|(bytes, _)| bytes).or(behind);
         let Some(lag_bytes) = rate.lag_bytes.filter(|_| is_served) else { return };
-        rate.note(Sample {
+        rate.note(LagSample {
             time: now,
             lag_bytes,
             append,

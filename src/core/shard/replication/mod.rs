@@ -60,7 +60,7 @@ pub mod snapshot_transfer;
 
 /// A member's state for consumers that read from a follower in their rack.
 #[derive(Debug, Default)]
-struct Readers {
+struct RackReaders {
     /// Whether this node is a follower that serves consumers.
     may_read: bool,
     /// The commit index at the last two times it was sampled, the older first.
@@ -100,7 +100,7 @@ pub struct RaftGroup {
     followers: in_sync::Followers,
     /// The voters that are running but have no link to this member, each with the time since when.
     unlinked_since: BTreeMap<NodeId, Time>,
-    readers: Readers,
+    readers: RackReaders,
     /// Set while this member installs a snapshot.
     pub install: Option<Box<SnapshotInstall>>,
     /// The number of consecutive checks that found records in segments that don't exist.
@@ -123,7 +123,7 @@ impl RaftGroup {
             behind_since: None,
             followers: Default::default(),
             unlinked_since: BTreeMap::new(),
-            readers: Readers::default(),
+            readers: RackReaders::default(),
             install: None,
             lacked_segments: 0,
             activity: Activity::Changed,

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::coordinator::{CommittedOffset, Record, Store};
+use crate::coordinator::{CommittedOffset, GroupRecord, GroupStore};
 use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::metadata::placement::coordinator_of;
@@ -24,7 +24,7 @@ use crate::shard::log::states::StateKind;
 use crate::shard::log::transactions::apply_edges;
 use crate::shard::restore::fence::fence;
 use crate::shard::restore::moves::{Unusable, arrived_behind, end_moves};
-use crate::shard::restore::progress::Progress;
+use crate::shard::restore::progress::KeptProgress;
 use crate::shard::restore::unmarked::Unmarked;
 use crate::shard::start::loss::{Loss, TERMS_LEFT_OUT, loss_of, vote_of};
 use crate::shard::start::open::{Replayed, replay_group};
@@ -119,11 +119,12 @@ impl LastNode<'_> {
         files: &[GroupFiles],
         source: &mut dyn SegmentSource,
     ) -> Result<Alone, String> {
-        self.begin_anew(files, source, &Progress::default(), |layout, has_losses| {
-            match layout.nodes.len() {
-                1 if has_losses => Ok(Layout { epoch: layout.epoch + 1, ..layout.clone() }),
-                _ => layout.with_only(self.node),
-            }
+        self.begin_anew(files, source, &KeptProgress::default(), |layout, has_losses| match layout
+            .nodes
+            .len()
+        {
+            1 if has_losses => Ok(Layout { epoch: layout.epoch + 1, ..layout.clone() }),
+            _ => layout.with_only(self.node),
         })
         .map_err(|why| why.to_string())
     }
@@ -140,7 +141,7 @@ impl LastNode<'_> {
         source: &mut dyn SegmentSource,
         directory: u128,
     ) -> Result<Alone, String> {
-        self.copied_with(files, source, directory, &Progress::default())
+        self.copied_with(files, source, directory, &KeptProgress::default())
     }
 
     /// Returns the state with which the groups of a copied data directory begin, keeping only this
@@ -153,7 +154,7 @@ impl LastNode<'_> {
         files: &[GroupFiles],
         source: &mut dyn SegmentSource,
         directory: u128,
-        progress: &Progress,
+        progress: &KeptProgress,
     ) -> Result<Alone, String> {
         self.begin_anew(files, source, progress, |layout, _| {
             let mut next = match layout.nodes.len() {
@@ -180,7 +181,7 @@ impl LastNode<'_> {
         &self,
         files: &[GroupFiles],
         source: &mut dyn SegmentSource,
-        progress: &Progress,
+        progress: &KeptProgress,
     ) -> Result<Alone, Unusable> {
         self.begin_anew(files, source, progress, |layout, _| Ok(layout.restored_on(&[self.node])))
     }
@@ -189,7 +190,7 @@ impl LastNode<'_> {
         &self,
         files: &[GroupFiles],
         source: &mut dyn SegmentSource,
-        progress: &Progress,
+        progress: &KeptProgress,
         next_layout: impl FnOnce(&Layout, bool) -> Result<Layout, String>,
     ) -> Result<Alone, Unusable> {
         let Journals { mut settled, commands, ends, losses } =
@@ -246,7 +247,7 @@ impl LastNode<'_> {
         &self,
         files: &[GroupFiles],
         source: &mut dyn SegmentSource,
-        progress: &Progress,
+        progress: &KeptProgress,
     ) -> Result<Journals, String> {
         // A group that was still installing a snapshot has no usable data.
         let is_here = |files: &&GroupFiles| {
@@ -428,11 +429,15 @@ fn apply_entries(
 
 /// Adds the outcomes in these records about transactions to `ends`. The records must not be applied
 /// to `store` yet. Returns the producer ids whose transactions they end.
-fn note_ends(records: &[u8], store: &transactions::Store, ends: &mut KnownEnds) -> Vec<i64> {
+fn note_ends(
+    records: &[u8],
+    store: &transactions::TransactionStore,
+    ends: &mut KnownEnds,
+) -> Vec<i64> {
     let mut ended = Vec::new();
-    for record in transactions::Record::decode_all(records).flatten() {
+    for record in transactions::TransactionRecord::decode_all(records).flatten() {
         ends.note_record(&record, store);
-        if let transactions::Record::Ended { producer_id, .. } = record {
+        if let transactions::TransactionRecord::Ended { producer_id, .. } = record {
             ended.push(producer_id);
         }
     }
@@ -479,24 +484,30 @@ fn hold_offsets(settled: &mut BTreeMap<RaftGroupId, Checkpoint>, catalog: &Catal
 }
 
 /// The records that change each offset past the end of its partition to that end.
-fn offsets_past(store: &Store, end_of: impl Fn(FirstKey) -> Option<Offset>) -> Vec<Record> {
+fn offsets_past(
+    store: &GroupStore,
+    end_of: impl Fn(FirstKey) -> Option<Offset>,
+) -> Vec<GroupRecord> {
     let past = store.groups().map(|(id, group)| {
         let offsets = group.offsets.iter().filter_map(|(key, committed)| {
             let end = end_of(*key).filter(|end| committed.offset > end.0)?;
             let held = CommittedOffset { offset: end.0, leader_epoch: -1, ..committed.clone() };
             Some((*key, held))
         });
-        Record::OffsetsCommitted { group: id.to_string(), offsets: offsets.collect() }
+        GroupRecord::OffsetsCommitted { group: id.to_string(), offsets: offsets.collect() }
     });
-    let is_needed = |record: &Record| match record {
-        Record::OffsetsCommitted { offsets, .. } => !offsets.is_empty(),
+    let is_needed = |record: &GroupRecord| match record {
+        GroupRecord::OffsetsCommitted { offsets, .. } => !offsets.is_empty(),
         _ => false,
     };
     past.filter(is_needed).collect()
 }
 
 /// The records that stage the offsets of open transactions, none past the end of its partition.
-fn staged_within(store: &Store, end_of: impl Fn(FirstKey) -> Option<Offset>) -> Vec<Record> {
+fn staged_within(
+    store: &GroupStore,
+    end_of: impl Fn(FirstKey) -> Option<Offset>,
+) -> Vec<GroupRecord> {
     let mut records = Vec::new();
     for (id, group) in store.groups() {
         for (key, staged) in &group.staged {
@@ -506,7 +517,7 @@ fn staged_within(store: &Store, end_of: impl Fn(FirstKey) -> Option<Offset>) -> 
                     offset.leader_epoch = -1;
                 }
                 let offsets = vec![(*key, offset)];
-                Record::OffsetsStaged { group: id.to_owned(), producer_id, number: 0, offsets }
+                GroupRecord::OffsetsStaged { group: id.to_owned(), producer_id, number: 0, offsets }
             }));
         }
     }
@@ -562,11 +573,11 @@ mod tests {
 
     #[test]
     fn offsets_behind_the_ends_of_partitions_are_brought_back_to_them() {
-        let mut store = Store::default();
+        let mut store = GroupStore::default();
         let offsets = (0..4).map(|key| (FirstKey(key), committed(10))).collect();
-        store.apply(Record::OffsetsCommitted { group: "ahead".into(), offsets });
+        store.apply(GroupRecord::OffsetsCommitted { group: "ahead".into(), offsets });
         let offsets = vec![(FirstKey(1), committed(4))];
-        store.apply(Record::OffsetsCommitted { group: "behind".into(), offsets });
+        store.apply(GroupRecord::OffsetsCommitted { group: "behind".into(), offsets });
         let end_of = |key: FirstKey| [Some(Offset(10)), Some(Offset(7)), None][key.0 as usize % 3];
         let past = offsets_past(&store, end_of);
         assert_eq!(past.len(), 1, "who is not ahead stays");
@@ -581,9 +592,9 @@ mod tests {
 
     #[test]
     fn a_staged_offset_past_the_end_commits_as_the_end() {
-        let (key, mut store) = (FirstKey(1), Store::default());
+        let (key, mut store) = (FirstKey(1), GroupStore::default());
         let (group, offsets) = ("g".to_owned(), vec![(key, committed(9))]);
-        store.apply(Record::OffsetsStaged { group, producer_id: 7, number: 1, offsets });
+        store.apply(GroupRecord::OffsetsStaged { group, producer_id: 7, number: 1, offsets });
         staged_within(&store, |_| Some(Offset(4)))
             .into_iter()
             .for_each(|record| store.apply(record));

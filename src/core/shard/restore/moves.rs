@@ -9,7 +9,7 @@ use crate::moves::{Arrival, Fence};
 use crate::partition::Partition;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::peers::backup_point::Indexes;
-use crate::transactions::{Opened, Producer, Record};
+use crate::transactions::{Opened, Producer, TransactionRecord};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::LogIndex;
 use hutong_protocol::model::time::Wallclock;
@@ -90,7 +90,7 @@ fn abort_in_partial_copies(group: &mut Checkpoint, catalog: &Catalog) {
         let id = format!("hutong-recovered-{producer_id}");
         // This replaces the producer's open transaction in this group, if it has one. That may be a
         // later transaction, whose commit would show the aborted records of the copy.
-        stores.transactions.apply(Record::Opened(Opened {
+        stores.transactions.apply(TransactionRecord::Opened(Opened {
             coordinator: coordinator_of(&id, catalog.layout().formed_groups),
             id: id.into(),
             producer: Producer { id: producer_id, epoch: i16::MAX },

@@ -8,7 +8,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::coordinator;
-use crate::queues::Record;
+use crate::queues::QueueRecord;
 use crate::shard::log::entry::{AppendedEntry, ControlItem};
 use crate::shard::log::states::{Decided, StateKind, Stores};
 use crate::shard::peers::backup_point::Indexes;
@@ -18,7 +18,7 @@ use hutong_protocol::model::ids::RaftGroupId;
 
 /// How much of the consumers' progress in a backup's journals is kept. By default, all of it is.
 #[derive(Debug, Default)]
-pub struct Progress {
+pub struct KeptProgress {
     /// For each group, the last entry whose committed offsets and other progress of consumers are
     /// kept. No checkpoint is later than that.
     pub until: Indexes,
@@ -27,7 +27,7 @@ pub struct Progress {
     pub has_whole_transactions: bool,
 }
 
-impl Progress {
+impl KeptProgress {
     /// Removes a group's entries after `until` from `entries`, and returns them without the
     /// consumers' progress.
     pub(super) fn split_off(
@@ -58,10 +58,10 @@ impl Progress {
                 kept.extend(records)
             }
             StateKind::ConsumerGroups => {
-                for record in coordinator::Record::decode_all(records) {
+                for record in coordinator::GroupRecord::decode_all(records) {
                     match record? {
-                        coordinator::Record::OffsetsCommitted { .. } => {}
-                        coordinator::Record::OffsetsStaged { .. }
+                        coordinator::GroupRecord::OffsetsCommitted { .. } => {}
+                        coordinator::GroupRecord::OffsetsStaged { .. }
                             if !self.has_whole_transactions => {}
                         other => other.encode(&mut kept),
                     }
@@ -95,16 +95,17 @@ impl Progress {
 /// left out as a whole. Without its changes, it would begin at offset 0 and still look like the
 /// copy.
 fn kept_of_queues(records: &[u8]) -> Result<Vec<u8>, DecodeError> {
-    let (all, mut kept) = (Record::decode_all(records).collect::<Result<Vec<_>, _>>()?, Vec::new());
+    let (all, mut kept) =
+        (QueueRecord::decode_all(records).collect::<Result<Vec<_>, _>>()?, Vec::new());
     let copied = BTreeSet::from_iter(all.iter().filter_map(|record| match record {
-        Record::Copied(id, _) => Some(id),
+        QueueRecord::Copied(id, _) => Some(id),
         _ => None,
     }));
     for record in &all {
         match record {
-            Record::Change(..) | Record::Copied(..) => {}
-            Record::Begin { id, .. } if copied.contains(id) => {}
-            Record::Begin { .. } | Record::Drop(_) => record.encode(&mut kept),
+            QueueRecord::Change(..) | QueueRecord::Copied(..) => {}
+            QueueRecord::Begin { id, .. } if copied.contains(id) => {}
+            QueueRecord::Begin { .. } | QueueRecord::Drop(_) => record.encode(&mut kept),
         }
     }
     Ok(kept)
@@ -113,21 +114,21 @@ fn kept_of_queues(records: &[u8]) -> Result<Vec<u8>, DecodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::queues::{Copied, Edit, QueueId};
+    use crate::queues::{Edit, ImportedState, QueueId};
     use hutong_protocol::model::ids::PartitionKey;
 
     #[test]
     fn a_queue_that_is_copied_at_a_backup_point_is_left_out_as_a_whole() {
         let [own, copy] =
             [1, 2].map(|subscription| QueueId { partition: PartitionKey(0), subscription });
-        let begin = |id| Record::Begin { id, number: 1, levels: 1, offset: 0 };
-        let change = |id| Record::Change(id, vec![(0, Edit::Next(9))]);
-        let mark = Record::Copied(copy, Copied { print: 9, number: 1, has_run: false });
+        let begin = |id| QueueRecord::Begin { id, number: 1, levels: 1, offset: 0 };
+        let change = |id| QueueRecord::Change(id, vec![(0, Edit::Next(9))]);
+        let mark = QueueRecord::Copied(copy, ImportedState { print: 9, number: 1, has_run: false });
         let mut all = Vec::new();
         for record in [begin(own), change(own), begin(copy), change(copy), mark] {
             record.encode(&mut all);
         }
         let kept = kept_of_queues(&all).unwrap();
-        assert_eq!(Vec::from_iter(Record::decode_all(&kept)), [Ok(begin(own))]);
+        assert_eq!(Vec::from_iter(QueueRecord::decode_all(&kept)), [Ok(begin(own))]);
     }
 }

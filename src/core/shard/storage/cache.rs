@@ -12,7 +12,7 @@ use crate::journal::cache::Claim;
 use crate::shard::boundary::cache::{CacheLimit, CacheUse, Growth};
 use crate::shard::replication::groups::RaftGroups;
 use crate::shard::storage::Storage;
-use crate::shard::storage::cache_needs::{Needs, Readers};
+use crate::shard::storage::cache_needs::{Needs, ShardReaders};
 use crate::shard::storage::work::StorageWork;
 use hutong_memory::disk_memory::drain_surplus_arenas;
 use hutong_protocol::model::ids::RaftGroupId;
@@ -86,7 +86,7 @@ impl CacheMaintenance {
 
 impl StorageWork<'_> {
     /// Evicts the older entries that nobody wants or that exceed the limit, and frees their memory.
-    pub(crate) fn poll_cache(&mut self, readers: &mut impl Readers, now: Now) {
+    pub(crate) fn poll_cache(&mut self, readers: &mut impl ShardReaders, now: Now) {
         let CacheLimit { bytes, age } = self.storage.cache.limit;
         readers.set_age(age);
         if bytes < std::mem::replace(&mut self.storage.cache.checked_bytes, bytes) {
@@ -105,7 +105,7 @@ impl StorageWork<'_> {
 
     /// Runs the next time slice of the scan in `cache_needs`, unless it is too early. Returns the
     /// deadline for the slice after that, or `None` if no scan is needed.
-    fn review_cache(&mut self, readers: &mut impl Readers, now: Now) -> Option<Time> {
+    fn review_cache(&mut self, readers: &mut impl ShardReaders, now: Now) -> Option<Time> {
         let has_age = self.storage.cache.limit.age.is_some();
         let has_older = self.groups.iter().any(|group| group.log.journal.older_start().is_some());
         if !has_age && !has_older && !self.storage.cache.needs.is_in_round() {
@@ -117,7 +117,7 @@ impl StorageWork<'_> {
         Some(self.storage.cache.needs.deadline(has_age && has_older))
     }
 
-    fn take_review_step(&mut self, readers: &mut impl Readers, now: Now) {
+    fn take_review_step(&mut self, readers: &mut impl ShardReaders, now: Now) {
         let mut budget = self.config.slice_items;
         while let Some((id, slots)) =
             self.storage.cache.needs.next_slots(self.groups, &mut budget, now.time)

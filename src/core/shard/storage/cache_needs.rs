@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use crate::dense::block::TINY_RUN_BYTES;
 use crate::journal::Journal;
-use crate::journal::cache::Wanted;
+use crate::journal::cache::EntriesToKeep;
 use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::shard::log::Log;
@@ -66,7 +66,7 @@ const NOWHERE: Position = Position(u64::MAX);
 
 /// The consumers and other readers of this shard's partitions. Only the handlers of their requests
 /// know where they read.
-pub(crate) trait Readers {
+pub(crate) trait ShardReaders {
     /// Sets how long entries stay cached for a reader. With `None`, no readers are tracked.
     fn set_age(&mut self, age: Option<Duration>);
 
@@ -205,7 +205,7 @@ impl Needs {
         log: &Log,
         slots: Range<usize>,
         catalog: &Catalog,
-        readers: &mut impl Readers,
+        readers: &mut impl ShardReaders,
         now: Time,
     ) {
         let (Some(scan), start) = (&mut self.scan, log.journal.cache_start()) else { return };
@@ -243,7 +243,7 @@ impl Needs {
         size: u64,
         age: Option<Duration>,
         now: Time,
-    ) -> Option<Wanted> {
+    ) -> Option<EntriesToKeep> {
         let scan = self.scan.as_mut()?;
         scan.first_to_upload = scan.first_to_upload.into_iter().chain(to_upload).min();
         let scan = Some(&*scan).filter(|scan| scan.is_over)?;
@@ -269,7 +269,7 @@ impl Needs {
         };
         let for_uploads = scan.first_to_upload.filter(|_| history.leads);
         let needed_from = for_records.into_iter().chain(for_members).chain(for_uploads).min();
-        Some(Wanted { needed_from, spare_from })
+        Some(EntriesToKeep { needed_from, spare_from })
     }
 }
 

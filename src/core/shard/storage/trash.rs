@@ -14,11 +14,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::metadata::{Cause, EXPIRIES_PER_COMMAND_MAX, Expiry, Purged, TrashChange};
+use crate::metadata::{EXPIRIES_PER_COMMAND_MAX, Expiry, PurgeCause, Purged, TrashChange};
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::state::State;
+use crate::shard::boundary::state::Lifecycle;
 use crate::shard::storage::work::StorageWork;
 use hutong_protocol::limits::TRASH_DISK_PERCENT;
 use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, ShardId};
@@ -171,7 +171,7 @@ impl StorageWork<'_> {
 
     fn purge_early(&mut self, until: Option<u64>, now: Now) -> Option<TrashChange> {
         if let Some(until) = until
-            && self.state == State::Serving
+            && self.state == Lifecycle::Serving
             && self.storage.read_barrier.proof(now).is_some()
         {
             self.storage.early_purges.until = until;
@@ -183,12 +183,12 @@ impl StorageWork<'_> {
 
     /// The catalog has purged a topic.
     pub(crate) fn on_purged(&mut self, purged: &Purged, now: Now) {
-        if matches!(purged.cause, Cause::Disk(_)) {
+        if matches!(purged.cause, PurgeCause::Disk(_)) {
             // Check retention soon, since that check frees the purged topic's segments.
             self.storage.maintenance.hurry(now.time);
         }
         // A starting node replays old commands, whose purges must not be logged again.
-        if self.config.shard == CATALOG_SHARD && self.state != State::Starting {
+        if self.config.shard == CATALOG_SHARD && self.state != Lifecycle::Starting {
             self.outputs.push_back(line_about(purged));
         }
     }
@@ -196,12 +196,14 @@ impl StorageWork<'_> {
 
 fn line_about(Purged { name, cause, .. }: &Purged) -> Output {
     let (level, why) = match cause {
-        Cause::Asked => (LogLevel::Info, "as a client has asked".to_owned()),
-        Cause::Expired => (LogLevel::Info, "as its hutong.trash.ms has passed".to_owned()),
-        Cause::Disk(node) => {
+        PurgeCause::Asked => (LogLevel::Info, "as a client has asked".to_owned()),
+        PurgeCause::Expired => (LogLevel::Info, "as its hutong.trash.ms has passed".to_owned()),
+        PurgeCause::Disk(node) => {
             (LogLevel::Warn, format!("early, because the disk of node {node} is almost full"))
         }
-        Cause::Limit => (LogLevel::Warn, "early, to make room for other partitions".to_owned()),
+        PurgeCause::Limit => {
+            (LogLevel::Warn, "early, to make room for other partitions".to_owned())
+        }
     };
     Output::Log { level, line: format!("the deleted topic {name} was purged {why}") }
 }

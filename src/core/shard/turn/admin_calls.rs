@@ -7,7 +7,9 @@ use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 use crate::shard::peers::wire::admin_call;
-use crate::shard::peers::wire::admin_call::{AdminCall, Change, LEFT, NO_MAJORITY, REMOVALS_FROM};
+use crate::shard::peers::wire::admin_call::{
+    AdminCall, LEFT, LayoutChange, NO_MAJORITY, REMOVALS_FROM,
+};
 use crate::shard::peers::wire::loads::LoadsTold;
 use hutong_protocol::model::release::PEER_PROTOCOL_OLDEST;
 use hutong_protocol::model::time::Now;
@@ -75,7 +77,7 @@ impl Shard {
             AdminCall::Change(_) if !self.cluster.leadership.can_decide(&self.groups) => {
                 Some(Err(NO_MAJORITY.into()))
             }
-            AdminCall::Change(Change::Add { .. })
+            AdminCall::Change(LayoutChange::Add { .. })
                 if self.cluster.control.catalog.access().authorizer
                     && self.config.access.peers != PeerSecurity::Required =>
             {
@@ -83,7 +85,7 @@ impl Shard {
                            --peer-certificate, --peer-key and --peer-ca first";
                 Some(Err(why.into()))
             }
-            AdminCall::Change(Change::Add { .. }) if !self.config.is_cluster_named => {
+            AdminCall::Change(LayoutChange::Add { .. }) if !self.config.is_cluster_named => {
                 Some(Err(format!(
                     "node {} would found another cluster if it lost its disk: start it with \
                      --cluster-id {}, --join and --peers first",

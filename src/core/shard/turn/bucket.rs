@@ -1,7 +1,7 @@
 //! Routes the events from the bucket (tiered storage) to the schedulers, the fetches and the
 //! backups.
 
-use crate::packs::Record;
+use crate::packs::PackRecord;
 use crate::shard::Shard;
 use crate::shard::api::fetch::PackReadFailure;
 use crate::shard::boundary::bucket::BucketEvent;
@@ -67,7 +67,7 @@ impl Shard {
             }
             BucketEvent::NewOwner(owner) => {
                 self.storage_work().settle(CATALOG_GROUP, now, |scheduler, context| {
-                    scheduler.tiering.append(context, &Record::Owner(owner))
+                    scheduler.tiering.append(context, &PackRecord::Owner(owner))
                 });
             }
             BucketEvent::WantsBarrierProof => self.storage_work().want_proof(now.time),

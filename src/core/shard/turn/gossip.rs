@@ -3,7 +3,7 @@
 
 use crate::shard::Shard;
 use crate::shard::boundary::gossip::{CatalogMark, NodeCatalog, Overview};
-use crate::shard::boundary::message::{Leader, Node, ShardMessage};
+use crate::shard::boundary::message::{Leader, NodeInfo, ShardMessage};
 use crate::shard::boundary::output::Output;
 use crate::shard::cluster::gossip::GOSSIP_INTERVAL;
 use crate::shard::peers::wire::gossip::Gossip;
@@ -72,7 +72,7 @@ impl Shard {
         if let Some(mark) = catalog {
             self.on_catalog_mark(mark, now);
         }
-        let described = Node { endpoints, shards, rack, is_up: false };
+        let described = NodeInfo { endpoints, shards, rack, is_up: false };
         if !self.cluster.view.is_up(node) && self.cluster.view.heard_of(node) != Some(&described) {
             self.cluster_work().spread_node(node, described);
         }

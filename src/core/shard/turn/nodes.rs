@@ -4,7 +4,7 @@ use crate::journal::buffer::Buffer;
 use crate::shard::Shard;
 use crate::shard::boundary::gossip::NodeCatalog;
 use crate::shard::boundary::input::Input;
-use crate::shard::boundary::message::{Leader, Node};
+use crate::shard::boundary::message::{Leader, NodeInfo};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::peers::PeerEvent;
 use crate::shard::peers::wire::snapshot::ReplicaStatus;
@@ -176,7 +176,7 @@ impl Shard {
     fn on_peer_event(&mut self, event: PeerEvent, now: Now) {
         match event {
             PeerEvent::Up { node, shards, endpoints, rack } => {
-                self.on_node_up(node, Node { endpoints, shards, rack, is_up: true });
+                self.on_node_up(node, NodeInfo { endpoints, shards, rack, is_up: true });
             }
             PeerEvent::Down { node } => self.on_node_down(node, now),
             PeerEvent::Raft { from, group, message, reply } => {
@@ -309,7 +309,7 @@ impl Shard {
         }
     }
 
-    fn on_node_up(&mut self, id: NodeId, node: Node) {
+    fn on_node_up(&mut self, id: NodeId, node: NodeInfo) {
         self.cluster_work().spread_node(id, node);
         self.cluster_work().spread_catalog(id, NodeCatalog::Unknown);
         self.cluster_work().tell_leads_to(id);

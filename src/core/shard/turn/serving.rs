@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use crate::shard::Shard;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::state::State;
+use crate::shard::boundary::state::Lifecycle;
 use crate::shard::cluster::catalog_control::CommandWaiter;
-use crate::shard::cluster::first_settings::Comparison;
+use crate::shard::cluster::first_settings::OptionsComparison;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId};
 use hutong_protocol::model::time::{Now, Time};
@@ -68,10 +68,10 @@ impl Shard {
     /// Begins to serve clients when everything is ready, and stops when everything is finished.
     pub(crate) fn change_state(&mut self, now: Now) {
         match self.state {
-            State::Starting => self.start(now),
-            State::Stopping => self.stop(),
-            State::Serving => self.offer_options(now),
-            State::Stopped => {}
+            Lifecycle::Starting => self.start(now),
+            Lifecycle::Stopping => self.stop(),
+            Lifecycle::Serving => self.offer_options(now),
+            Lifecycle::Stopped => {}
         }
         // Clients that have waited too long are sent away only after the start was tried, so that
         // those which can be served from now on stay.
@@ -127,7 +127,7 @@ impl Shard {
                 && !self.cluster.options.is_pending;
         // The wait is limited, so that a group without a majority doesn't block the other groups.
         if all_current || now.time >= until {
-            self.state = State::Serving;
+            self.state = Lifecycle::Serving;
             self.storage_work().want_proof(now.time);
             for EarlyClient { connection, .. } in std::mem::take(&mut self.serving.early_clients) {
                 self.clients.connections.run(connection);
@@ -155,7 +155,7 @@ impl Shard {
             at_rest && group.log.queue.is_empty() && !group.log.checkpoint.is_writing()
         });
         if done {
-            self.state = State::Stopped;
+            self.state = Lifecycle::Stopped;
             self.outputs.push_back(Output::Stopped);
         }
     }
@@ -164,7 +164,7 @@ impl Shard {
     #[inline]
     fn offer_options(&mut self, now: Now) {
         if self.cluster.must_compare_options(now.time)
-            && let Some(Comparison { keeps_more, command }) =
+            && let Some(OptionsComparison { keeps_more, command }) =
                 self.cluster_work().compare_options(now)
         {
             self.storage.read_barrier.lacks_options = keeps_more;

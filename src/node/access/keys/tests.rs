@@ -20,7 +20,7 @@ fn one_login_waits_for_new_keys_and_old_keys_outlive_a_failure() {
     let path = std::env::temp_dir().join(format!("hutong-keys-{}", std::process::id()));
     let (keys, wishes) = Keys::new(rules(), KeySet::default());
     let source = KeySource::File(path.clone());
-    let mut reader = Reader { source, shared: keys.shared.clone(), last: None };
+    let mut reader = KeyReader { source, shared: keys.shared.clone(), last: None };
     let (mailbox, mail) = channel::unbounded();
     let mail = std::cell::RefCell::new(mail);
     let verdict = || match mail.borrow_mut().try_recv() {
@@ -28,7 +28,7 @@ fn one_login_waits_for_new_keys_and_old_keys_outlive_a_failure() {
         _ => None,
     };
     let log_in = |signer: &Signer| {
-        let asker = Asker { connection: ConnectionId(1), mailbox: mailbox.clone() };
+        let asker = LoginAsker { connection: ConnectionId(1), mailbox: mailbox.clone() };
         keys.check(asker, signer.token(json!({})), NOW);
         verdict()
     };
@@ -77,7 +77,7 @@ fn keys_are_read_at_intervals_and_sooner_after_a_failure() {
     let source = KeySource::Url { url, is_loopback: true };
     let is_known = |signer: &Signer| shared.check(&signer.token(json!({})), NOW).is_ok();
     let mut waits = Vec::new();
-    Reader { source, shared: shared.clone(), last: None }.run(|period| {
+    KeyReader { source, shared: shared.clone(), last: None }.run(|period| {
         waits.push((period.as_secs(), is_known(&old), is_known(&new)));
         Err(if waits.len() < 3 {
             RecvTimeoutError::Timeout

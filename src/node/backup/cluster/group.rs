@@ -8,12 +8,12 @@ use anyhow::{Result, anyhow, ensure};
 
 use super::earlier::Earlier;
 use super::place::GroupContents;
-use super::shards::Shard;
+use super::shards::AskedShard;
 use crate::backup::dense_copy::DenseCopy;
 use crate::backup::journal_copy::JournalCopy;
-use crate::backup::live_source::Pace;
-use crate::backup::source::{self, Directory, Source, path_of};
-use crate::backup::target::Target;
+use crate::backup::live_source::CopyPace;
+use crate::backup::source::{self, Directory, NodeFiles, path_of};
+use crate::backup::target::TargetDirectory;
 use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::cluster_tag::ClusterTag;
 use hutong_core::shard::boundary::files::GroupFile;
@@ -28,7 +28,7 @@ pub(super) const BACKUP_NODE: NodeId = NodeId(0);
 
 /// A group that is being copied from one of its replicas.
 pub(super) struct GroupCopy {
-    pub from: Shard,
+    pub from: AskedShard,
     journal: JournalCopy,
     pub dense: DenseCopy,
     /// Whether the dense files have been copied once, so that only newer files are left to copy.
@@ -38,7 +38,11 @@ pub(super) struct GroupCopy {
 }
 
 /// Prepares to copy a group's journal from its oldest segment on.
-fn journal_copy(from: &Shard, group: RaftGroupId, target: &Target) -> Result<JournalCopy> {
+fn journal_copy(
+    from: &AskedShard,
+    group: RaftGroupId,
+    target: &TargetDirectory,
+) -> Result<JournalCopy> {
     let hello = from.hello();
     let cluster = ClusterTag::to_write(&hello.cluster_id, hello.levels.current);
     let source = Rc::new(from.clone());
@@ -49,13 +53,13 @@ impl GroupCopy {
     /// Begins to copy a group from the shard `from`. If the backup `before` was read from the same
     /// data directory, its intact files are reused.
     pub fn new(
-        from: &Shard,
+        from: &AskedShard,
         led: GroupPoint,
-        target: &Target,
+        target: &TargetDirectory,
         before: Option<&Earlier>,
     ) -> Result<GroupCopy> {
         let group = led.group;
-        let source: Rc<dyn Source> = Rc::new(from.clone());
+        let source: Rc<dyn NodeFiles> = Rc::new(from.clone());
         let journal = journal_copy(from, group, target)?;
         let mut copy = GroupCopy {
             from: from.clone(),
@@ -103,7 +107,7 @@ impl GroupCopy {
         let Some(at) = earlier.last.at else { return false };
         let group = self.journal.group();
         let segment_bytes = self.from.hello().segment_bytes;
-        let block = |source: &dyn Source| {
+        let block = |source: &dyn NodeFiles| {
             let file =
                 source.open(group, GroupFile::Segment(SegmentId(at / segment_bytes))).ok()?;
             let mut block = AlignedMemory::zeroed(ENTRY_ALIGN_BYTES);
@@ -116,7 +120,12 @@ impl GroupCopy {
     /// Copies the committed journal, then the checkpoint, and then the dense files that the node
     /// has after that. So the checkpoint and the files are older than any end that is chosen for
     /// the journal afterwards.
-    pub fn prepare(&mut self, led: GroupPoint, target: &Target, pace: &mut Pace<'_>) -> Result<()> {
+    pub fn prepare(
+        &mut self,
+        led: GroupPoint,
+        target: &TargetDirectory,
+        pace: &mut CopyPace<'_>,
+    ) -> Result<()> {
         self.dense.catch_up(pace)?;
         self.take_checkpoint(led, target, pace)?;
         self.dense.hold()?;
@@ -124,11 +133,11 @@ impl GroupCopy {
     }
 
     /// Copies the journal as far as it was committed.
-    pub fn follow(&mut self, led: GroupPoint, pace: &mut Pace<'_>) -> Result<()> {
+    pub fn follow(&mut self, led: GroupPoint, pace: &mut CopyPace<'_>) -> Result<()> {
         self.go_on(led, pace).map(drop)
     }
 
-    fn go_on(&mut self, led: GroupPoint, pace: &mut Pace<'_>) -> Result<bool> {
+    fn go_on(&mut self, led: GroupPoint, pace: &mut CopyPace<'_>) -> Result<bool> {
         // In a later term, the group's only voter may be another node than the one that is read.
         self.journal.is_only_replica = led.voters == 1 && led.term == self.term;
         self.journal.go_on(Some(led.committed), pace)
@@ -139,8 +148,8 @@ impl GroupCopy {
     pub fn take_checkpoint(
         &mut self,
         led: GroupPoint,
-        target: &Target,
-        pace: &mut Pace<'_>,
+        target: &TargetDirectory,
+        pace: &mut CopyPace<'_>,
     ) -> Result<()> {
         self.follow(led, pace)?;
         self.journal.trim()?;
@@ -152,7 +161,7 @@ impl GroupCopy {
     pub fn copy_checkpoint(
         &self,
         group: RaftGroupId,
-        target: &Target,
+        target: &TargetDirectory,
     ) -> Result<Option<Checkpoint>> {
         let Some(bytes) = self.from.checkpoint(group)? else { return Ok(None) };
         let checkpoint = checkpoint::decode(&bytes)
@@ -163,7 +172,7 @@ impl GroupCopy {
 
     /// Copies the journal up to the entry that `point` names. Fails if the node has deleted entries
     /// before they were copied.
-    pub fn end(&mut self, point: GroupPoint, pace: &mut Pace<'_>) -> Result<()> {
+    pub fn end(&mut self, point: GroupPoint, pace: &mut CopyPace<'_>) -> Result<()> {
         let has_begun_anew = self.go_on(point, pace)?;
         ensure!(
             !has_begun_anew,
@@ -176,7 +185,7 @@ impl GroupCopy {
     }
 
     /// Discards the progress of the journal's copy, so that it begins again at the oldest segment.
-    pub fn forget_journal(&mut self, target: &Target) -> Result<()> {
+    pub fn forget_journal(&mut self, target: &TargetDirectory) -> Result<()> {
         self.journal = journal_copy(&self.from, self.journal.group(), target)?;
         Ok(())
     }

@@ -42,8 +42,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 
 use super::checksums::Checksums;
-use super::live_source::{Limits, Pace};
-use super::target::{Final, Target};
+use super::live_source::{CopyPace, Limits};
+use super::target::{Final, TargetDirectory};
 use super::{now_ms, whole};
 use crate::data_dir::random;
 use crate::disk::segment_source::DirSource;
@@ -56,11 +56,11 @@ use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::peers::wire::backup::GroupPoint;
 use hutong_core::shard::restore::last_node::LastNode;
 use hutong_core::shard::restore::moves::Unusable;
-use hutong_core::shard::restore::progress::Progress;
+use hutong_core::shard::restore::progress::KeptProgress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, DenseId, RaftGroupId, SegmentId};
 pub use place::Contents;
 use place::{BackupsDir, CONTENTS, GroupContents};
-use shards::{Replica, Shard, Survey};
+use shards::{AskedShard, GroupsSurvey, ReportedReplica};
 use shared::SharedFiles;
 
 /// How many times a backup tries to bring its copies to a consistent end. An attempt fails if a
@@ -73,7 +73,7 @@ const HAS_PACKS: &str = "old records of this cluster are in its bucket, and a pl
     can't hold these: name a bucket or file:///PATH as the place, and the cluster's with --bucket";
 
 /// The parameters of `hutong cluster backup`.
-pub struct Order<'a> {
+pub struct BackupOrder<'a> {
     pub place: &'a Path,
     /// How many backups are kept, including the new one. Older backups are deleted.
     pub keep: usize,
@@ -88,10 +88,10 @@ pub struct Order<'a> {
     pub warn: fn(&str),
 }
 
-impl Order<'_> {
-    fn survey(&self) -> Result<Survey> {
-        Survey::of((self.brokers)()?.into_iter().map(|(host, port)| {
-            let shard = Shard::open(&self.dialer, &host, port, self.timeout)?;
+impl BackupOrder<'_> {
+    fn survey(&self) -> Result<GroupsSurvey> {
+        GroupsSurvey::of((self.brokers)()?.into_iter().map(|(host, port)| {
+            let shard = AskedShard::open(&self.dialer, &host, port, self.timeout)?;
             shard.check_level().map(|()| shard)
         }))
     }
@@ -118,10 +118,10 @@ struct Finished {
 
 /// A backup that is being made.
 struct Backup<'a> {
-    target: Target,
+    target: TargetDirectory,
     earlier: Option<Earlier>,
     copies: BTreeMap<RaftGroupId, GroupCopy>,
-    pace: Pace<'a>,
+    pace: CopyPace<'a>,
 }
 
 /// Makes a backup of a cluster in a directory. `progress` is called with the number of bytes that
@@ -129,7 +129,7 @@ struct Backup<'a> {
 ///
 /// # Errors
 /// If the cluster can't be read, or the directory can't take the backup.
-pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made> {
+pub fn back_up(order: &BackupOrder<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made> {
     let survey = || order.survey();
     let mut found = survey()?;
     let hello = found.leader(CATALOG_GROUP)?.shard.hello().clone();
@@ -138,9 +138,9 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
     let place = BackupsDir::open(order.place)?;
     let mut shared = SharedFiles::default();
     let earlier = Earlier::find(order.place, &hello.cluster_id, &mut shared)?;
-    let mut pace = Pace::new(order.limits.per_second, progress);
+    let mut pace = CopyPace::new(order.limits.per_second, progress);
     pace.warn = order.warn;
-    let target = Target::at(&place.partial())?;
+    let target = TargetDirectory::at(&place.partial())?;
     let mut backup = Backup { target, earlier, copies: BTreeMap::new(), pace };
     let mut rounds = 1;
     let Finished { contents, has_packs } = loop {
@@ -177,7 +177,11 @@ impl Backup<'_> {
     /// Copies all groups up to a consistent set of last entries. Returns the entries up to which a
     /// restore keeps the consumers' progress, and the time of the backup. If this fails, most of
     /// the copied data is kept for the next attempt.
-    fn round(&mut self, found: &Survey, order: &Order<'_>) -> Result<(Progress, i64)> {
+    fn round(
+        &mut self,
+        found: &GroupsSurvey,
+        order: &BackupOrder<'_>,
+    ) -> Result<(KeptProgress, i64)> {
         let all = found.groups()?;
         let groups = self.choose_groups(found, &all)?;
         let leaders = found.leaders(&groups)?;
@@ -218,13 +222,17 @@ impl Backup<'_> {
                 anyhow::bail!("Raft group {group} keeps changing its leader: try again later");
             }
         }
-        Ok((Progress { until: point.progress, has_whole_transactions: true }, made_at_ms))
+        Ok((KeptProgress { until: point.progress, has_whole_transactions: true }, made_at_ms))
     }
 
     /// Checks that the earlier backups are of this cluster, and returns the Raft groups to copy. A
     /// group without a leader is left out if it has nothing to copy. If either question needs the
     /// catalog of topics, that is copied first.
-    fn choose_groups(&mut self, found: &Survey, all: &[RaftGroupId]) -> Result<Vec<RaftGroupId>> {
+    fn choose_groups(
+        &mut self,
+        found: &GroupsSurvey,
+        all: &[RaftGroupId],
+    ) -> Result<Vec<RaftGroupId>> {
         let is_led = |group: &RaftGroupId| found.leader(*group).is_ok();
         let knows_a_node =
             |earlier: &Earlier| found.shards().any(|shard| earlier.knows(shard.hello()));
@@ -232,7 +240,7 @@ impl Backup<'_> {
         if is_known && all.iter().all(is_led) {
             return Ok(all.to_vec());
         }
-        let Replica { shard: leader, state: led } = found.leader(CATALOG_GROUP)?;
+        let ReportedReplica { shard: leader, state: led } = found.leader(CATALOG_GROUP)?;
         self.choose_source(found, led)?;
         self.each(&BTreeMap::from([(CATALOG_GROUP, led)]), GroupCopy::take_checkpoint)?;
         let first = whole::catalog_so_far(&self.target, last_node(leader.hello()))?;
@@ -253,7 +261,7 @@ impl Backup<'_> {
     fn each(
         &mut self,
         points: &BTreeMap<RaftGroupId, GroupPoint>,
-        step: impl Fn(&mut GroupCopy, GroupPoint, &Target, &mut Pace<'_>) -> Result<()>,
+        step: impl Fn(&mut GroupCopy, GroupPoint, &TargetDirectory, &mut CopyPace<'_>) -> Result<()>,
     ) -> Result<()> {
         for (group, copy) in self.copies.iter_mut().filter(|(group, _)| points.contains_key(group))
         {
@@ -266,7 +274,7 @@ impl Backup<'_> {
 
     /// Chooses the replica from which a group is copied. An in-sync replica whose dense files are
     /// already copied, by this backup or the last one, is preferred to the leader.
-    fn choose_source(&mut self, found: &Survey, led: GroupPoint) -> Result<()> {
+    fn choose_source(&mut self, found: &GroupsSurvey, led: GroupPoint) -> Result<()> {
         let earlier = self.earlier.as_ref();
         let directory =
             earlier.and_then(|earlier| earlier.group(led.group)).map(|copied| copied.directory);
@@ -286,7 +294,7 @@ impl Backup<'_> {
     fn finish(
         &mut self,
         hello: &Hello,
-        kept_progress: &Progress,
+        kept_progress: &KeptProgress,
         made_at_ms: i64,
     ) -> Result<Finished> {
         let path = self.target.path();

@@ -11,7 +11,7 @@ use super::last::LastBackup;
 use super::order::{BucketOrder, Maker};
 use super::shared::{PacksIn, PartsIn, SharedFiles};
 use super::upload::upload_files;
-use super::{Made, Order};
+use super::{BackupOrder, Made};
 use crate::backup::in_bucket::read_pack;
 use crate::backup::scratch::Scratch;
 use crate::bucket::claims::{self, Claim, ClaimsIn};
@@ -30,7 +30,7 @@ use hutong_protocol::limits::MemorySizes;
 /// # Errors
 /// If the backup can't be made, lacks a pack, or the older backups can't be deleted.
 pub fn back_up(
-    asked: &Order<'_>,
+    asked: &BackupOrder<'_>,
     place: &Bucket,
     cluster_bucket: Option<&Bucket>,
     progress: &mut dyn FnMut(u64),

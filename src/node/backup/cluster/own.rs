@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::backup::source::answer;
 use crate::bucket::requests::tell;
 use crate::disk::budget::{DiskShare, DiskUser};
-use crate::mail::{Question, ShardMail};
+use crate::mail::{ShardMail, ShardQuestion};
 use crate::metrics::NodeFacts;
 use hutong_core::shard::boundary::bucket::BucketEvent;
 use hutong_core::shard::peers::wire::admin_call::AdminCall;
@@ -26,14 +26,14 @@ impl OwnShard {
         OwnShard { node: node.clone(), shard }
     }
 
-    fn ask<T>(&self, question: impl FnOnce(flume::Sender<T>) -> Question) -> Result<T> {
+    fn ask<T>(&self, question: impl FnOnce(flume::Sender<T>) -> ShardQuestion) -> Result<T> {
         let (reply, answer) = flume::bounded(1);
         let _ = self.node.shards[self.shard].unbounded_send(ShardMail::Ask(question(reply)));
         answer.recv_timeout(TIMEOUT).with_context(|| format!("shard {} doesn't answer", self.shard))
     }
 
     pub fn facts(&self) -> Result<BucketFacts> {
-        self.ask(Question::Bucket)?.context("this node is starting")
+        self.ask(ShardQuestion::Bucket)?.context("this node is starting")
     }
 
     pub fn admin_call(&self, call: &AdminCall) -> Result<Vec<u8>> {
@@ -49,6 +49,6 @@ impl OwnShard {
         // and the second fetches the answer. A shard only answers a question after it has handled
         // the messages that came before it.
         tell(&self.node.shards[self.shard], BucketEvent::AdminCall(call.encode()));
-        self.ask(|reply| Question::Backup(call.clone(), reply))
+        self.ask(|reply| ShardQuestion::Backup(call.clone(), reply))
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::shards::Shard;
+use super::shards::AskedShard;
 use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_protocol::limits::PIN_MS_MAX;
 
@@ -22,7 +22,7 @@ const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
 pub(super) struct Pins {
     /// The random number by which the shards tell this backup from others.
     backup: u64,
-    shards: RefCell<Vec<Shard>>,
+    shards: RefCell<Vec<AskedShard>>,
     sent_at: Cell<Instant>,
 }
 
@@ -33,7 +33,7 @@ impl Pins {
 
     /// Tells these shards to keep their files for the backup. Such requests to any other shards are
     /// no longer renewed.
-    pub fn pin(&self, shards: Vec<Shard>) -> Result<()> {
+    pub fn pin(&self, shards: Vec<AskedShard>) -> Result<()> {
         self.shards.replace(shards);
         self.send(PIN_MS_MAX)
     }

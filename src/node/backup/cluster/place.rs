@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::backup::journal_copy::Tail;
 use crate::data_dir::{create_private_dir, directory_text, names_in, unless_gone};
 use crate::os::aligned::sync_dir;
-use hutong_core::shard::boundary::files::Identity;
+use hutong_core::shard::boundary::files::FileIdentity;
 
 /// The file that describes a backup.
 pub(in crate::backup) const CONTENTS: &str = "backup.json";
@@ -57,7 +57,7 @@ pub(in crate::backup) struct GroupContents {
     #[serde(with = "directory_text")]
     pub directory: u128,
     pub last: Tail,
-    pub dense: BTreeMap<u32, Identity>,
+    pub dense: BTreeMap<u32, FileIdentity>,
 }
 
 /// The directory with a cluster's backups, locked while a new backup is made in it.

@@ -9,11 +9,11 @@ use std::{fmt, io};
 use anyhow::{Context, Error, Result, anyhow, ensure};
 
 use crate::backup::cluster::own::OwnShard;
-use crate::backup::source::{OpenFile, Source, without_time};
+use crate::backup::source::{NodeFiles, OpenFile, without_time};
 use crate::bucket::claims::Claim;
 use crate::net::node_connection::{Dialer, NodeConnection};
 use hutong_core::metadata::layout::Layout;
-use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
+use hutong_core::shard::boundary::files::{FileIdentity, FileQuestion, GroupFile, Listing};
 use hutong_core::shard::peers::backup_point::{BackupPoint, Indexes, Shards, leaderless};
 use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::peers::wire::admin_call::AdminCall;
@@ -25,9 +25,9 @@ const WHEN_WELL: &str = "try again when 'hutong cluster status' finds nothing wr
 
 /// A shard of the cluster that a backup can ask, in this process or over the network.
 #[derive(Clone)]
-pub(crate) struct Shard(Rc<Link>);
+pub(crate) struct AskedShard(Rc<NodeLink>);
 
-struct Link {
+struct NodeLink {
     /// The shard's description of itself and its cluster, from the first contact.
     hello: Hello,
     way: Way,
@@ -44,46 +44,46 @@ enum Way {
 }
 
 /// The state of all Raft groups, as the shards of the cluster have reported it at one time.
-pub(crate) struct Survey {
-    answers: Vec<Answer>,
+pub(crate) struct GroupsSurvey {
+    answers: Vec<ReplicasReport>,
 }
 
 /// One shard's report on the Raft groups of which it has a replica.
-struct Answer {
-    shard: Shard,
+struct ReplicasReport {
+    shard: AskedShard,
     groups: Vec<GroupPoint>,
 }
 
 /// A shard that has a replica of a Raft group, with the state that it has reported for the group.
 #[derive(Clone, Copy)]
-pub(crate) struct Replica<'a> {
-    pub shard: &'a Shard,
+pub(crate) struct ReportedReplica<'a> {
+    pub shard: &'a AskedShard,
     pub state: GroupPoint,
 }
 
 /// A file that is read by asking its shard. Only a journal segment may change while it is read.
 struct FarFile {
-    shard: Shard,
+    shard: AskedShard,
     group: RaftGroupId,
     file: GroupFile,
-    identity: Identity,
+    identity: FileIdentity,
 }
 
-impl Shard {
+impl AskedShard {
     /// Connects to a shard.
-    pub fn open(dialer: &Dialer, host: &str, port: u16, timeout: Duration) -> Result<Shard> {
+    pub fn open(dialer: &Dialer, host: &str, port: u16, timeout: Duration) -> Result<AskedShard> {
         let dialer = dialer.clone();
         let host = host.to_owned();
         let dial = Box::new(move || NodeConnection::open_by(&dialer, &host, port, "", timeout));
         let connection = dial()?;
         let hello = connection.hello.clone();
         let way = Way::Far { dial, connection: RefCell::new(Some(connection)) };
-        Ok(Shard(Rc::new(Link { hello, way })))
+        Ok(AskedShard(Rc::new(NodeLink { hello, way })))
     }
 
     /// Reaches a shard of this process, without a connection.
-    pub fn own(shard: OwnShard) -> Result<Shard> {
-        Ok(Shard(Rc::new(Link { hello: shard.facts()?.hello, way: Way::Own(shard) })))
+    pub fn own(shard: OwnShard) -> Result<AskedShard> {
+        Ok(AskedShard(Rc::new(NodeLink { hello: shard.facts()?.hello, way: Way::Own(shard) })))
     }
 
     pub fn hello(&self) -> &Hello {
@@ -135,7 +135,7 @@ impl Shard {
         file: GroupFile,
         at: u64,
         into: &mut [u8],
-    ) -> io::Result<(Identity, usize)> {
+    ) -> io::Result<(FileIdentity, usize)> {
         let question = FileQuestion::Read { file, at, bytes: into.len() as u32 };
         let answer = self.admin_call(&AdminCall::Files { group, question });
         let answer = answer.map_err(|why| io::Error::other(format!("{why:#}")))?;
@@ -148,13 +148,13 @@ impl Shard {
     }
 }
 
-impl fmt::Display for Shard {
+impl fmt::Display for AskedShard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {}", self.node())
     }
 }
 
-impl Source for Shard {
+impl NodeFiles for AskedShard {
     fn node(&self) -> NodeId {
         self.hello().node
     }
@@ -172,7 +172,7 @@ impl Source for Shard {
 }
 
 impl OpenFile for FarFile {
-    fn identity(&self) -> io::Result<Identity> {
+    fn identity(&self) -> io::Result<FileIdentity> {
         self.read_at(&mut [], 0).map(|_| self.identity)
     }
 
@@ -192,47 +192,49 @@ impl OpenFile for FarFile {
     }
 }
 
-impl Survey {
+impl GroupsSurvey {
     /// Asks these shards in their order, and leaves out those that don't answer.
     ///
     /// # Errors
     /// If no shard answers.
-    pub fn of(shards: impl IntoIterator<Item = Result<Shard>>) -> Result<Survey> {
+    pub fn of(shards: impl IntoIterator<Item = Result<AskedShard>>) -> Result<GroupsSurvey> {
         let mut answers = Vec::new();
         let mut problem = Error::msg("no node answers");
         for shard in shards {
-            match shard.and_then(|shard| Ok(Answer { groups: shard.backup_point(0)?, shard })) {
+            match shard
+                .and_then(|shard| Ok(ReplicasReport { groups: shard.backup_point(0)?, shard }))
+            {
                 Ok(answer) => answers.push(answer),
                 Err(error) => problem = error,
             }
         }
-        if answers.is_empty() { Err(problem) } else { Ok(Survey { answers }) }
+        if answers.is_empty() { Err(problem) } else { Ok(GroupsSurvey { answers }) }
     }
 
     /// Asks the shards that have answered this survey again for the state of their Raft groups.
-    pub fn again(&self) -> Result<Survey> {
-        Survey::of(self.shards().cloned().map(Ok))
+    pub fn again(&self) -> Result<GroupsSurvey> {
+        GroupsSurvey::of(self.shards().cloned().map(Ok))
     }
 
-    pub fn shards(&self) -> impl Iterator<Item = &Shard> {
+    pub fn shards(&self) -> impl Iterator<Item = &AskedShard> {
         self.answers.iter().map(|answer| &answer.shard)
     }
 
     /// The replicas of a group that have answered.
-    fn replicas(&self, group: RaftGroupId) -> impl Iterator<Item = Replica<'_>> {
-        let all = self.answers.iter().flat_map(|Answer { shard, groups }| {
-            groups.iter().map(move |&state| Replica { shard, state })
+    fn replicas(&self, group: RaftGroupId) -> impl Iterator<Item = ReportedReplica<'_>> {
+        let all = self.answers.iter().flat_map(|ReplicasReport { shard, groups }| {
+            groups.iter().map(move |&state| ReportedReplica { shard, state })
         });
         all.filter(move |replica| replica.state.group == group)
     }
 
     /// The shards whose replica of a Raft group is a voter, and keeps up with the leader.
-    pub fn in_sync(&self, group: RaftGroupId) -> impl Iterator<Item = &Shard> {
+    pub fn in_sync(&self, group: RaftGroupId) -> impl Iterator<Item = &AskedShard> {
         self.replicas(group).filter(|replica| replica.state.counts).map(|replica| replica.shard)
     }
 
     /// The leader of a Raft group. If several replicas say that they lead, the highest term wins.
-    pub fn leader(&self, group: RaftGroupId) -> Result<Replica<'_>> {
+    pub fn leader(&self, group: RaftGroupId) -> Result<ReportedReplica<'_>> {
         let leaders = self.replicas(group).filter(|replica| replica.state.leads);
         leaders
             .max_by_key(|replica| replica.state.term)
@@ -263,7 +265,7 @@ impl Survey {
     /// journal entry.
     pub fn packs(&self) -> Result<BTreeMap<RaftGroupId, GroupPacks>> {
         let mut all = BTreeMap::new();
-        for Answer { shard, groups } in &self.answers {
+        for ReplicasReport { shard, groups } in &self.answers {
             if !groups.iter().any(|group| group.leads) {
                 continue;
             }
@@ -312,7 +314,7 @@ impl Survey {
 
 /// Lets `BackupPoint::make` ask the shards of a survey where the backup's journals are to end.
 struct Asking<'a> {
-    found: &'a Survey,
+    found: &'a GroupsSurvey,
     appended: &'a dyn Fn() -> Result<Indexes>,
     began: Instant,
 }

@@ -14,20 +14,20 @@ use super::group::GroupCopy;
 use super::last::LastBackup;
 use super::order::{BucketOrder, Maker};
 use super::pins::Pins;
-use super::shards::{Shard, Survey};
+use super::shards::{AskedShard, GroupsSurvey};
 use super::{Backup, Contents, Finished, PAUSE};
-use crate::backup::live_source::Pace;
+use crate::backup::live_source::CopyPace;
 use crate::backup::parts::{Needed, Uploader};
 use crate::backup::source::path_of;
-use crate::backup::target::{Final, Target};
-use crate::bucket::claims::{Claim, Part, now_ms};
+use crate::backup::target::{Final, TargetDirectory};
+use crate::bucket::claims::{Claim, FilePart, now_ms};
 use crate::data_dir::group_files;
 use crate::disk::budget::DiskBudget;
 use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::packs::claims::Objects;
 use hutong_core::shard::boundary::files::GroupFile;
 use hutong_core::shard::log::checkpoint;
-use hutong_core::shard::restore::progress::Progress;
+use hutong_core::shard::restore::progress::KeptProgress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
 /// How many times a backup tries to upload its files, for example while leaders change.
@@ -95,7 +95,7 @@ fn new_uploader<'a>(
 }
 
 /// Whether a listing of the bucket has this part of a file, with the right size.
-fn has_part(objects: &Objects, part: &Part) -> bool {
+fn has_part(objects: &Objects, part: &FilePart) -> bool {
     objects.get(&part.name) == Some(&part.bytes)
 }
 
@@ -113,8 +113,8 @@ fn attempt(
         pins.renew_if_due();
         progress(bytes);
     };
-    let mut target = Target::at(order.scratch)?;
-    let mut pace = Pace::new(order.limits.per_second, &mut on_read);
+    let mut target = TargetDirectory::at(order.scratch)?;
+    let mut pace = CopyPace::new(order.limits.per_second, &mut on_read);
     let found = (order.survey)()?;
     match order.maker {
         Maker::Node(node, _) => {
@@ -148,7 +148,12 @@ fn attempt(
 impl GroupCopy {
     /// Copies the group's checkpoint, and then opens the dense files that the replica has at that
     /// moment. These files have all records that the checkpoint doesn't find in the journal.
-    fn hold(&mut self, group: RaftGroupId, target: &Target, needed: &mut Needed) -> Result<()> {
+    fn hold(
+        &mut self,
+        group: RaftGroupId,
+        target: &TargetDirectory,
+        needed: &mut Needed,
+    ) -> Result<()> {
         if let Some(checkpoint) = self.copy_checkpoint(group, target)? {
             needed.add(checkpoint);
         }
@@ -159,9 +164,9 @@ impl GroupCopy {
     fn upload_held(
         &mut self,
         needed: &Needed,
-        target: &Target,
+        target: &TargetDirectory,
         uploader: &mut Uploader<'_>,
-        pace: &mut Pace<'_>,
+        pace: &mut CopyPace<'_>,
     ) -> Result<()> {
         let directory = self.from.hello().directory;
         self.dense.finish_by(|original, identity| {
@@ -178,7 +183,7 @@ impl Backup<'_> {
     /// pinned.
     fn begin_uploads(
         &mut self,
-        found: &Survey,
+        found: &GroupsSurvey,
         earlier: Option<&Contents>,
         uploader: &mut Uploader<'_>,
     ) -> Result<()> {
@@ -208,7 +213,7 @@ impl Backup<'_> {
     /// a restore keeps every offset commit in the copied journals.
     fn upload_pinned(
         &mut self,
-        found: &Survey,
+        found: &GroupsSurvey,
         pins: &Pins,
         uploader: &mut Uploader<'_>,
     ) -> Result<(Contents, bool)> {
@@ -234,13 +239,13 @@ impl Backup<'_> {
         pins.release();
         let hello = found.leader(CATALOG_GROUP)?.shard.hello();
         let has_all_progress = point.has_all_progress();
-        let kept_progress = Progress { until: point.progress, has_whole_transactions: true };
+        let kept_progress = KeptProgress { until: point.progress, has_whole_transactions: true };
         let Finished { contents, .. } = self.finish(hello, &kept_progress, made_at_ms)?;
         Ok((contents, has_all_progress))
     }
 
     /// The shards from which the backup reads, each only once.
-    fn source_shards(&self) -> Vec<Shard> {
+    fn source_shards(&self) -> Vec<AskedShard> {
         let mut shards = BTreeMap::new();
         for copy in self.copies.values() {
             let hello = copy.from.hello();

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use super::checks::{ConfigError, within};
 use crate::config::checks::{items, one_of};
-use crate::config::listeners::Listener;
+use crate::config::listeners::ListenerConfig;
 use crate::config::rest::RestApi;
 use hutong_protocol::limits::USER_NAME_BYTES_MAX;
 use hutong_protocol::model::ids::ListenerId;
@@ -101,26 +101,26 @@ impl Security {
     }
 
     /// The settings about TLS, for all listeners, the ports with HTTP and the other nodes.
-    pub fn tls(&self) -> settings::Settings {
-        let listeners = self.listeners.iter().map(|listener| settings::Listener {
+    pub fn tls(&self) -> settings::TlsSettings {
+        let listeners = self.listeners.iter().map(|listener| settings::TlsListener {
             name: listener.name.clone(),
             protocol: listener.protocol,
             tls: listener.tls.clone(),
         });
-        let web = self.web_ports().map(|(name, tls)| settings::Listener {
+        let web = self.web_ports().map(|(name, tls)| settings::TlsListener {
             name: name.into(),
             protocol: Protocol::Ssl,
             tls: tls.clone(),
         });
         let (peers, peer_files) = (self.peers, self.peer_files.clone());
-        settings::Settings { listeners: listeners.chain(web).collect(), peers, peer_files }
+        settings::TlsSettings { listeners: listeners.chain(web).collect(), peers, peer_files }
     }
 
     /// Validates the options of a node with these listeners. `is_alone` says that `--peers` names
     /// no other node.
     pub(super) fn new(
         options: &SecurityOptions,
-        listeners: &[Listener],
+        listeners: &[ListenerConfig],
         is_alone: bool,
     ) -> Result<Security, ConfigError> {
         let secured = listener::secure_all(options, listeners)?;

@@ -98,7 +98,7 @@ impl Rates {
 }
 
 /// The use of the disk in a tenth of a second.
-struct Sample {
+struct DiskSample {
     journals: Rates,
     /// The traffic of all disk users except the journals.
     others: Rates,
@@ -167,7 +167,7 @@ impl Control {
         self.count_limited_time(&sample, elapsed);
     }
 
-    fn take_sample(&mut self, elapsed: Duration) -> Sample {
+    fn take_sample(&mut self, elapsed: Duration) -> DiskSample {
         let mut journals = Rates::default();
         let mut others = Rates::default();
         for ((user, _), before) in DiskUser::ALL.into_iter().zip(&mut self.before) {
@@ -178,7 +178,7 @@ impl Control {
         }
         let was_short = self.budget.was_short.swap(false, Relaxed);
         let (is_near_limit, nearest_limit) = self.compare_with_limits(journals, others);
-        Sample { journals, others, was_short, is_near_limit, nearest_limit }
+        DiskSample { journals, others, was_short, is_near_limit, nearest_limit }
     }
 
     /// While no journal is written, allows other work enough bytes in flight to keep the disk busy.
@@ -192,7 +192,7 @@ impl Control {
 
     /// Lowers the limit on other work's bytes in flight if journal writes miss their target
     /// latency, and otherwise lets it grow.
-    fn resize_by_latency(&mut self, sample: &Sample) {
+    fn resize_by_latency(&mut self, sample: &DiskSample) {
         let mean = sample.journals.latency();
         self.min_latency = self.min_latency.min(mean);
         // A queue at the disk slows journal writes in several measurements in a row, but a wait for
@@ -248,7 +248,7 @@ impl Control {
 
     /// Adds the time since the previous measurement to `hutong_disk_limited_seconds_total`, if the
     /// disk was at a limit.
-    fn count_limited_time(&mut self, sample: &Sample, elapsed: Duration) {
+    fn count_limited_time(&mut self, sample: &DiskSample, elapsed: Duration) {
         let is_held_up = sample.was_short && self.samples_since_backoff < SAMPLES_LIMITED;
         let is_saturated = sample.journals.is_saturated() || sample.others.is_saturated();
         self.uncounted += elapsed;

@@ -21,11 +21,11 @@ use crate::os::executor::{sleep, spawn_local};
 pub(crate) struct ReadQueue {
     budget: Arc<DiskBudget>,
     user: DiskUser,
-    state: RefCell<State>,
+    state: RefCell<ReadQueueState>,
 }
 
 #[derive(Default)]
-struct State {
+struct ReadQueueState {
     share: Option<DiskShare>,
     /// The bytes that count as in flight: those of reads under way, and of finished reads whose
     /// pause afterwards isn't over.
@@ -34,7 +34,7 @@ struct State {
     reads: u64,
 }
 
-impl State {
+impl ReadQueueState {
     fn wake_first(&self) {
         if let Some(first) = self.waiting.values().next() {
             first.wake_by_ref();

@@ -154,7 +154,7 @@ impl SpeedControl {
 }
 
 /// Paces one thread's background work: how much it reads or writes at a time, and when it sleeps.
-pub struct Pace {
+pub struct BackgroundPace {
     spare: Arc<SpareTime>,
     /// The speed of background work. `None` while no journal is being written.
     speed: Option<u32>,
@@ -167,10 +167,10 @@ pub struct Pace {
     is_awaited: Arc<AtomicBool>,
 }
 
-impl Pace {
+impl BackgroundPace {
     /// Begins to pace background work that starts now.
-    pub fn begin(spare: &Arc<SpareTime>, is_awaited: Arc<AtomicBool>) -> Pace {
-        Pace {
+    pub fn begin(spare: &Arc<SpareTime>, is_awaited: Arc<AtomicBool>) -> BackgroundPace {
+        BackgroundPace {
             spare: spare.clone(),
             speed: spare.allowance().map(|allowance| allowance.speed),
             works_since: Instant::now(),
@@ -291,7 +291,7 @@ mod tests {
     fn the_wait_for_a_busy_cpu_counts_as_rest() {
         let sleeps = [Duration::from_micros(300), Duration::from_millis(15)].map(|late| {
             let (mut pace, mut sleeps) =
-                (Pace::begin(&SpareTime::new(Default::default()), Arc::default()), 0);
+                (BackgroundPace::begin(&SpareTime::new(Default::default()), Arc::default()), 0);
             for _ in 0..1000 {
                 pace.rest(3 * STRETCH_MIN, |time| {
                     sleeps += 1;
@@ -308,7 +308,7 @@ mod tests {
         for is_awaited in [false, true] {
             let spare = SpareTime::new(Default::default());
             spare.budget.count(DiskUser::Journals, 4096);
-            let mut pace = Pace::begin(&spare, Arc::new(is_awaited.into()));
+            let mut pace = BackgroundPace::begin(&spare, Arc::new(is_awaited.into()));
             let before = Instant::now() - STRETCH_MIN;
             pace.works_since = before;
             pace.give_way();

@@ -23,7 +23,7 @@ struct Disk {
 
 /// The results of the second half of a simulated minute.
 #[derive(Debug)]
-struct Outcome {
+struct MinuteResults {
     /// The MB/s of the journal, and then of each other user.
     mb: Vec<f64>,
     write_p99_ms: f64,
@@ -45,7 +45,7 @@ impl Disk {
 
     /// Simulates a minute. One journal writes what producers offer, up to a MiB at a time. The
     /// disk's other users read `read_bytes` at a time without end.
-    fn run(&mut self, offered_mb: f64, users: &[DiskUser], read_bytes: usize) -> Outcome {
+    fn run(&mut self, offered_mb: f64, users: &[DiskUser], read_bytes: usize) -> MinuteResults {
         let mut shares =
             Vec::from_iter(users.iter().map(|user| DiskShare::new(&self.budget, *user)));
         let (half, end, mut writes) = (self.now + 30.0, self.now + 60.0, Vec::new());
@@ -81,15 +81,15 @@ impl Disk {
         }
         writes.sort_unstable();
         let p99 = writes.get(writes.len() * 99 / 100).copied().unwrap_or_default();
-        Outcome { mb, write_p99_ms: p99.as_secs_f64() * 1e3 }
+        MinuteResults { mb, write_p99_ms: p99.as_secs_f64() * 1e3 }
     }
 
-    fn replay(&mut self, offered_mb: f64) -> Outcome {
+    fn replay(&mut self, offered_mb: f64) -> MinuteResults {
         self.run(offered_mb, &[Readers], 16 << 20)
     }
 
     #[track_caller]
-    fn assert_reader_gets(&mut self, reader_mb: f64) -> Outcome {
+    fn assert_reader_gets(&mut self, reader_mb: f64) -> MinuteResults {
         let outcome = self.replay(70.0);
         assert!(outcome.mb[0] > 69.9 && outcome.mb[1] > reader_mb, "{outcome:?}");
         outcome

@@ -17,7 +17,7 @@ use std::time::Duration;
 use nix::libc;
 use rustc_hash::FxHashMap;
 
-use super::budget::spare_time::{PIECE_BYTES_MAX as PIECE_BYTES, Pace};
+use super::budget::spare_time::{BackgroundPace, PIECE_BYTES_MAX as PIECE_BYTES};
 use super::budget::{DiskBudget, DiskShare, DiskUser};
 use super::disk_room;
 use super::failure::{failure, is_bad_sector};
@@ -56,7 +56,7 @@ pub struct DenseFiles {
     /// holds a placeholder that takes nothing from the real budget.
     share: DiskShare,
     /// The pace of the current step, if it is background work that must yield to journal writes.
-    pace: Option<Pace>,
+    pace: Option<BackgroundPace>,
     removed: Removed,
     pub erasing: Erasing,
     /// One read-ahead for dense files and one for segments, since jobs read both kinds in turn.
@@ -111,7 +111,7 @@ impl DenseFiles {
     pub(crate) fn at_pace(
         &mut self,
         share: DiskShare,
-        pace: Option<Pace>,
+        pace: Option<BackgroundPace>,
         step: impl FnOnce(&mut Self),
     ) -> Duration {
         self.pace = pace;
@@ -162,7 +162,7 @@ impl DenseFiles {
     }
 
     fn piece_bytes(&self) -> usize {
-        self.pace.as_ref().map_or(PIECE_BYTES, Pace::piece_bytes)
+        self.pace.as_ref().map_or(PIECE_BYTES, BackgroundPace::piece_bytes)
     }
 
     /// Whether the disk's budget is large enough for the threads that read ahead and write behind.
@@ -367,7 +367,7 @@ impl Storage for DenseFiles {
 }
 
 /// Returns the function that sleeps after each read or write of a job.
-fn rest(pace: &mut Option<Pace>) -> impl FnMut(Duration) {
+fn rest(pace: &mut Option<BackgroundPace>) -> impl FnMut(Duration) {
     move |time| match pace {
         Some(pace) => pace.after_piece(time),
         None => std::thread::sleep(time),
@@ -405,10 +405,10 @@ mod tests {
         (dir, files)
     }
 
-    fn pace() -> Pace {
+    fn pace() -> BackgroundPace {
         let spare = SpareTime::new(Default::default());
         spare.budget.count(DiskUser::Journals, 4096);
-        Pace::begin(&spare, std::sync::Arc::new(true.into()))
+        BackgroundPace::begin(&spare, std::sync::Arc::new(true.into()))
     }
 
     #[test]

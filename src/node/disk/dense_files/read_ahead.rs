@@ -21,7 +21,7 @@ pub(crate) struct ReadAhead {
     /// The file of the last read, and the bytes that were read of it in a row.
     path: PathBuf,
     row: Range<u64>,
-    stream: Option<Stream>,
+    stream: Option<SequentialReader>,
 }
 
 impl ReadAhead {
@@ -35,7 +35,7 @@ impl ReadAhead {
             if self.stream.is_none() && at < self.row.start + ROW_BYTES {
                 return false;
             }
-            self.stream = self.stream.take().or_else(|| Stream::start(path, at).ok());
+            self.stream = self.stream.take().or_else(|| SequentialReader::start(path, at).ok());
             if self.stream.as_mut().and_then(|stream| stream.read(at, into)).is_some() {
                 return true;
             }
@@ -46,7 +46,7 @@ impl ReadAhead {
 }
 
 /// A thread that reads piece after piece. It ends at the first failure, or when this is dropped.
-struct Stream {
+struct SequentialReader {
     filled: flume::Receiver<AlignedMemory>,
     used: flume::Sender<AlignedMemory>,
     /// The pieces that have arrived, and the first byte of the first one.
@@ -54,8 +54,8 @@ struct Stream {
     from: u64,
 }
 
-impl Stream {
-    fn start(path: &Path, from: u64) -> io::Result<Stream> {
+impl SequentialReader {
+    fn start(path: &Path, from: u64) -> io::Result<SequentialReader> {
         let file = open_direct(path, false, 0)?;
         let ((deliver, filled), (used, empty)) = (flume::bounded(PIECES), flume::bounded(PIECES));
         std::thread::Builder::new().name("dense-read".to_string()).spawn(move || {
@@ -66,7 +66,7 @@ impl Stream {
                 }
             }
         })?;
-        Ok(Stream { filled, used, held: VecDeque::new(), from })
+        Ok(SequentialReader { filled, used, held: VecDeque::new(), from })
     }
 
     fn read(&mut self, at: u64, into: &mut [u8]) -> Option<()> {

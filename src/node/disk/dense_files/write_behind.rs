@@ -14,7 +14,7 @@ const PIECE_BYTES: usize = 4 << 20;
 pub(crate) const BEHIND_BYTES: u64 = 2 * PIECE_BYTES as u64;
 
 /// A buffer for one write to the file.
-struct Piece {
+struct WriteBuffer {
     memory: AlignedMemory,
     /// How many bytes of `memory` are filled.
     length: usize,
@@ -22,10 +22,10 @@ struct Piece {
 
 /// A thread that appends to a file. It ends at the first failure, or when this is dropped.
 pub(crate) struct WriteBehind {
-    filled: flume::Sender<Piece>,
+    filled: flume::Sender<WriteBuffer>,
     empty: flume::Receiver<AlignedMemory>,
     /// The buffer that is being filled for the next write.
-    open: Option<Piece>,
+    open: Option<WriteBuffer>,
     thread: JoinHandle<io::Result<()>>,
 }
 
@@ -33,20 +33,20 @@ impl WriteBehind {
     /// Writes from byte `at` on.
     pub fn start(file: &File, mut at: u64) -> io::Result<WriteBehind> {
         let file = file.try_clone()?;
-        let (filled, pieces) = flume::bounded::<Piece>(2);
+        let (filled, pieces) = flume::bounded::<WriteBuffer>(2);
         let (written, empty) = flume::bounded(2);
         let thread =
             std::thread::Builder::new().name("dense-write".to_string()).spawn(move || {
                 // Returning a buffer fails if the file was given up, which is harmless.
                 let _ = written.send(AlignedMemory::huge(PIECE_BYTES));
-                for Piece { memory, length } in pieces {
+                for WriteBuffer { memory, length } in pieces {
                     file.write_all_at(&memory.bytes()[..length], at)?;
                     at += length as u64;
                     let _ = written.send(memory);
                 }
                 Ok(())
             })?;
-        let open = Some(Piece { memory: AlignedMemory::huge(PIECE_BYTES), length: 0 });
+        let open = Some(WriteBuffer { memory: AlignedMemory::huge(PIECE_BYTES), length: 0 });
         Ok(WriteBehind { filled, empty, open, thread })
     }
 
@@ -56,12 +56,12 @@ impl WriteBehind {
             let open = self
                 .open
                 .take()
-                .or_else(|| Some(Piece { memory: self.empty.recv().ok()?, length: 0 }));
-            let Some(Piece { mut memory, mut length }) = open else {
+                .or_else(|| Some(WriteBuffer { memory: self.empty.recv().ok()?, length: 0 }));
+            let Some(WriteBuffer { mut memory, mut length }) = open else {
                 return self.finish().and(Err(io::ErrorKind::BrokenPipe.into()));
             };
             length += bytes.read(&mut memory.bytes_mut()[length..])?;
-            self.open = Some(Piece { memory, length });
+            self.open = Some(WriteBuffer { memory, length });
             if length == PIECE_BYTES {
                 self.hand_over();
             }

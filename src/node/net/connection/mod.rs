@@ -17,7 +17,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use super::frames::{Cut, Partial};
+use super::frames::{CutFrames, Partial};
 use super::transport::Transport;
 use crate::driver::shard_io::{Lack, ShardIo};
 use crate::os::executor::spawn_local;
@@ -346,7 +346,7 @@ impl Connection {
         context: &mut Context<'_>,
         io: &ShardIo,
         partial: &mut Partial,
-    ) -> Poll<Result<Option<(usize, Cut)>, Ended>> {
+    ) -> Poll<Result<Option<(usize, CutFrames)>, Ended>> {
         if self.dead.get() {
             return Poll::Ready(Err(Ended));
         }

@@ -12,7 +12,7 @@ use crate::os::disk_memory::DiskBuffer;
 use crate::os::executor::DiskFile;
 
 #[derive(Clone, Copy)]
-pub enum Fault {
+pub enum InjectedFault {
     /// The request isn't carried out, and gets this error number.
     Error(i32),
     /// The request reports this many bytes, and only moves the whole blocks among them.
@@ -20,11 +20,11 @@ pub enum Fault {
 }
 
 thread_local! {
-    static PLANNED: RefCell<VecDeque<Fault>> = RefCell::default();
+    static PLANNED: RefCell<VecDeque<InjectedFault>> = RefCell::default();
 }
 
 /// Plans a fault for each of the next disk requests. Panics if an earlier fault is still pending.
-pub fn plan(faults: &[Fault]) {
+pub fn plan(faults: &[InjectedFault]) {
     assert!(PLANNED.replace(faults.iter().copied().collect()).is_empty());
 }
 
@@ -78,8 +78,8 @@ impl FaultyFile {
 fn take_fault() -> io::Result<Option<usize>> {
     match PLANNED.with_borrow_mut(VecDeque::pop_front) {
         None => Ok(None),
-        Some(Fault::Error(number)) => Err(io::Error::from_raw_os_error(number)),
-        Some(Fault::Short(bytes)) => Ok(Some(bytes as usize)),
+        Some(InjectedFault::Error(number)) => Err(io::Error::from_raw_os_error(number)),
+        Some(InjectedFault::Short(bytes)) => Ok(Some(bytes as usize)),
     }
 }
 

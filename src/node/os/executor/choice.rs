@@ -10,7 +10,7 @@ use super::disk_threads::DiskThreads;
 use super::poller::Poller;
 use super::ring::Ring;
 use crate::config::Io;
-use crate::os::io_choice::{ON_EPOLL, Refusal, remember};
+use crate::os::io_choice::{ON_EPOLL, UringRefusal, remember};
 
 /// Chooses io_uring or epoll for all executors of this process. Without it, `HUTONG_IO` decides.
 ///
@@ -30,10 +30,10 @@ pub fn choose_io(io: Io) -> Result<()> {
 pub(super) fn make_backend(io: Io, disk_cpus: Option<CpuSet>) -> Result<Backend> {
     static WARNING: Once = Once::new();
     if io != Io::Epoll {
-        match Ring::new().map_err(|error| Refusal::explain(&error)) {
+        match Ring::new().map_err(|error| UringRefusal::explain(&error)) {
             Ok(ring) => return Ok(Backend::Ring(Box::new(ring))),
             Err(refusal) if io == Io::IoUring => return Err(unmet_demand(refusal)),
-            Err(Refusal { cause, cure, .. }) => WARNING.call_once(|| {
+            Err(UringRefusal { cause, cure, .. }) => WARNING.call_once(|| {
                 tracing::warn!("{cause}, so the node {ON_EPOLL}; for io_uring, {cure}");
             }),
         }
@@ -48,10 +48,10 @@ pub(super) fn make_backend(io: Io, disk_cpus: Option<CpuSet>) -> Result<Backend>
 ///
 /// # Errors
 /// The reason for which io_uring is refused, and the cure.
-pub fn try_io_uring() -> Result<(), Refusal> {
-    Ring::probe().map_err(|error| Refusal::explain(&error))
+pub fn try_io_uring() -> Result<(), UringRefusal> {
+    Ring::probe().map_err(|error| UringRefusal::explain(&error))
 }
 
-fn unmet_demand(refusal: Refusal) -> anyhow::Error {
+fn unmet_demand(refusal: UringRefusal) -> anyhow::Error {
     anyhow!("{}: {}; --io auto (HUTONG_IO) runs without it", refusal.cause, refusal.cure)
 }

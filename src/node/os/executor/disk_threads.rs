@@ -29,44 +29,44 @@ static THREADS: AtomicUsize = AtomicUsize::new(0);
 
 /// The disk threads of one executor. They end after this is dropped.
 pub(crate) struct DiskThreads {
-    readers: Pool,
-    writers: Pool,
-    outbox: Arc<Outbox>,
+    readers: ThreadPool,
+    writers: ThreadPool,
+    outbox: Arc<DiskResults>,
 }
 
 /// The results of the disk threads, until the executor takes them.
-struct Outbox {
+struct DiskResults {
     completed: Mutex<Vec<Completion>>,
     bell: EventFd,
 }
 
 /// Threads that share a queue.
-struct Pool {
+struct ThreadPool {
     name: &'static str,
-    queue: flume::Sender<Job>,
+    queue: flume::Sender<DiskJob>,
     /// The state that each new thread of the pool gets a copy of.
-    worker: Worker,
+    worker: DiskThread,
     threads: usize,
     threads_max: usize,
     refused_at: Option<Instant>,
 }
 
 #[derive(Clone)]
-struct Worker {
-    jobs: flume::Receiver<Job>,
+struct DiskThread {
+    jobs: flume::Receiver<DiskJob>,
     /// How many jobs of the pool are queued or under way.
     unfinished: Arc<AtomicUsize>,
-    outbox: Arc<Outbox>,
+    outbox: Arc<DiskResults>,
     cpus: Option<CpuSet>,
 }
 
-struct Job {
+struct DiskJob {
     key: usize,
     request: DiskRequest,
 }
 
 // SAFETY: the executor lends the memory of a request to one thread, as it would to the kernel.
-unsafe impl Send for Job {}
+unsafe impl Send for DiskJob {}
 
 impl DiskThreads {
     /// Starts the first reader and the first writer. All threads move to `cpus`, since they would
@@ -76,11 +76,13 @@ impl DiskThreads {
     /// If the system refuses a thread or a descriptor.
     pub fn start(cpus: Option<CpuSet>) -> io::Result<DiskThreads> {
         let bell = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
-        let outbox = Arc::new(Outbox { completed: Mutex::default(), bell });
+        let outbox = Arc::new(DiskResults { completed: Mutex::default(), bell });
         let pool = |name, threads_max| {
             let (queue, jobs) = flume::unbounded();
-            let worker = Worker { jobs, unfinished: Arc::default(), outbox: outbox.clone(), cpus };
-            let mut pool = Pool { name, queue, worker, threads: 0, threads_max, refused_at: None };
+            let worker =
+                DiskThread { jobs, unfinished: Arc::default(), outbox: outbox.clone(), cpus };
+            let mut pool =
+                ThreadPool { name, queue, worker, threads: 0, threads_max, refused_at: None };
             pool.add_thread().map(|()| pool)
         };
         let readers = pool("disk-read", DISK_READERS_MAX)?;
@@ -103,7 +105,7 @@ impl DiskThreads {
             // A write may be waiting for the file that is opened.
             _ => &mut self.writers,
         };
-        pool.send(Job { key, request });
+        pool.send(DiskJob { key, request });
     }
 
     /// Adds the results of finished requests to a list.
@@ -112,8 +114,8 @@ impl DiskThreads {
     }
 }
 
-impl Pool {
-    fn send(&mut self, job: Job) {
+impl ThreadPool {
+    fn send(&mut self, job: DiskJob) {
         let all_are_busy = self.worker.unfinished.fetch_add(1, Ordering::Relaxed) >= self.threads;
         self.queue.send(job).expect("the pool has a receiver of its own");
         if all_are_busy
@@ -144,13 +146,13 @@ impl Pool {
     }
 }
 
-impl Drop for Pool {
+impl Drop for ThreadPool {
     fn drop(&mut self) {
         THREADS.fetch_sub(self.threads, Ordering::Relaxed);
     }
 }
 
-impl Worker {
+impl DiskThread {
     fn run(self) {
         if let Some(cpus) = &self.cpus {
             // If the system refuses this call, it hasn't pinned the shard either.
@@ -164,7 +166,7 @@ impl Worker {
     }
 }
 
-impl Outbox {
+impl DiskResults {
     fn put(&self, completion: Completion) {
         let mut completed = self.completed.lock().unwrap_or_else(PoisonError::into_inner);
         // The executor takes the whole list, so the signal for the first entry serves for all.
@@ -177,7 +179,7 @@ impl Outbox {
     }
 }
 
-impl Job {
+impl DiskJob {
     /// Makes the job's system call. Returns its result, or the negated error number.
     fn perform(&self) -> i32 {
         // SAFETY: the memory and the descriptor are valid, as `DiskThreads::begin` demands.

@@ -40,7 +40,7 @@ use operations::Operations;
 use remote::Remote;
 use timers::Timers;
 
-pub use super::io_choice::{ON_EPOLL, Refusal, chosen_io};
+pub use super::io_choice::{ON_EPOLL, UringRefusal, chosen_io};
 pub(crate) use super::threads::spawn_blocking;
 pub use backend::DiskRequest;
 pub use choice::{choose_io, try_io_uring};
@@ -229,7 +229,7 @@ where
     let (task, handle) = with_executor(|on| {
         let mut slots = on.tasks.borrow_mut();
         let slot = slots.vacant_entry();
-        let listed = Listed(slot.key());
+        let listed = TaskEntry(slot.key());
         let remote = on.remote.clone();
         let schedule = move |task: Runnable| {
             let mut task = Some(task);
@@ -261,9 +261,9 @@ where
 }
 
 /// The entry of a task in the list of unfinished tasks.
-struct Listed(usize);
+struct TaskEntry(usize);
 
-impl Drop for Listed {
+impl Drop for TaskEntry {
     fn drop(&mut self) {
         let waker = with_executor(|on| on.tasks.borrow_mut().remove(self.0));
         drop(waker);

@@ -24,7 +24,7 @@ pub(in crate::os) use super::disk_file::DiskFile;
 pub use super::requirements::{choose_io, chosen_io, try_io_uring};
 pub use super::tasks::{let_io_in, spawn_local};
 pub use super::timer::{Timer, sleep};
-pub use crate::os::io_choice::{ON_EPOLL, Refusal};
+pub use crate::os::io_choice::{ON_EPOLL, UringRefusal};
 pub(crate) use crate::os::threads::spawn_blocking;
 
 /// The name of this runtime, for the log and `hutong doctor`.
@@ -106,7 +106,7 @@ fn make_executor(cpu: Option<usize>) -> Result<LocalExecutor> {
         let error = system_error(error);
         // Where glommio has dropped the system's error, a ring of our own shows the cause.
         let refusal = try_io_uring().err().filter(|_| error.raw_os_error().is_none());
-        unavailable(&refusal.unwrap_or_else(|| Refusal::explain(&error)))
+        unavailable(&refusal.unwrap_or_else(|| UringRefusal::explain(&error)))
     })
 }
 

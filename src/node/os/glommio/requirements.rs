@@ -8,7 +8,7 @@ use nix::sys::resource::{Resource, getrlimit};
 
 use super::disk_file::OWN_DESCRIPTORS;
 use crate::config::Io;
-use crate::os::io_choice::{self, Refusal};
+use crate::os::io_choice::{self, UringRefusal};
 
 /// glommio refuses a lower limit of locked memory, even in a process that may exceed its limit.
 const LOCKED_BYTES_MIN: u64 = 512 << 10;
@@ -38,12 +38,12 @@ pub fn chosen_io() -> Result<Io> {
 ///
 /// # Errors
 /// The reason for which io_uring is refused, and the cure.
-pub fn try_io_uring() -> Result<(), Refusal> {
+pub fn try_io_uring() -> Result<(), UringRefusal> {
     let entered = IoUring::new(2).and_then(|ring| {
         ring.submit()?;
         ring.submitter().register_probe(&mut Probe::new())
     });
-    entered.map_err(|error| Refusal::explain(&error))
+    entered.map_err(|error| UringRefusal::explain(&error))
 }
 
 /// Checks that glommio can run in this process, with this choice of I/O.
@@ -71,8 +71,8 @@ pub(super) fn check(io: Io) -> Result<()> {
 }
 
 /// The message with which a node ends if it gets no io_uring.
-pub(super) fn unavailable(refusal: &Refusal) -> anyhow::Error {
-    let Refusal { cause, cure, .. } = refusal;
+pub(super) fn unavailable(refusal: &UringRefusal) -> anyhow::Error {
+    let UringRefusal { cause, cure, .. } = refusal;
     anyhow!(
         "this build runs on glommio, which needs io_uring, but {cause}: {cure}, or {DEFAULT_BUILD}"
     )

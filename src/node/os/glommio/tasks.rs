@@ -60,7 +60,7 @@ where
 {
     glommio_ng::spawn_local(async move {
         let output = {
-            let _listed = poll_fn(|context| Poll::Ready(Listed::new(context.waker()))).await;
+            let _listed = poll_fn(|context| Poll::Ready(TaskEntry::new(context.waker()))).await;
             let mut future = pin!(future);
             let mut polls = 0;
             let mut pause: Option<BoxedLocal<()>> = None;
@@ -87,17 +87,17 @@ where
 }
 
 /// The entry of a task in the list of unfinished tasks.
-struct Listed {
+struct TaskEntry {
     key: usize,
 }
 
-impl Listed {
-    fn new(waker: &Waker) -> Listed {
-        Listed { key: TASKS.with_borrow_mut(|tasks| tasks.insert(waker.clone())) }
+impl TaskEntry {
+    fn new(waker: &Waker) -> TaskEntry {
+        TaskEntry { key: TASKS.with_borrow_mut(|tasks| tasks.insert(waker.clone())) }
     }
 }
 
-impl Drop for Listed {
+impl Drop for TaskEntry {
     fn drop(&mut self) {
         let waker = TASKS.with_borrow_mut(|tasks| tasks.remove(self.key));
         drop(waker);

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use nix::libc;
 
 use super::{Scratch, backends, run, run_on};
-use crate::os::direct_file::faults::{Fault, plan};
+use crate::os::direct_file::faults::{InjectedFault, plan};
 use crate::os::direct_file::{DirectFile, STALLS_MAX};
 use crate::os::disk_memory::DiskBuffer;
 use crate::os::executor::{let_io_in, spawn_local};
@@ -73,17 +73,23 @@ fn requests_go_on_after_interruptions_and_parts() {
         let scratch = Scratch::new("executor-again", 4096 + BYTES);
         let path = scratch.path.clone();
         run_on(io, move || async move {
-            let [interrupted, busy] = [libc::EINTR, libc::EAGAIN].map(Fault::Error);
+            let [interrupted, busy] = [libc::EINTR, libc::EAGAIN].map(InjectedFault::Error);
             plan(&[interrupted, busy]);
             let file = DirectFile::open(&path, 0).await.unwrap();
             let content: Vec<u8> = (1..=251).cycle().take(BYTES).collect();
             let mut buffer = DiskBuffer::take(BYTES);
             buffer.bytes_mut().copy_from_slice(&content);
-            plan(&[interrupted, Fault::Short(8192), busy, Fault::Short(0), Fault::Short(5000)]);
+            plan(&[
+                interrupted,
+                InjectedFault::Short(8192),
+                busy,
+                InjectedFault::Short(0),
+                InjectedFault::Short(5000),
+            ]);
             assert_eq!(file.write_at(Rc::new(buffer), 4096).await.unwrap(), BYTES);
             plan(&[interrupted, busy]);
             file.fdatasync().await.unwrap();
-            plan(&[interrupted, Fault::Short(4096), busy]);
+            plan(&[interrupted, InjectedFault::Short(4096), busy]);
             assert!(file.read_at(4096, BYTES).await.unwrap().bytes() == content);
         });
     }
@@ -96,11 +102,11 @@ fn a_real_failure_is_not_tried_again() {
     run(move || async move {
         let file = DirectFile::open(&path, 0).await.unwrap();
         let write = || file.write_at(Rc::new(DiskBuffer::take(8192)), 0);
-        plan(&[Fault::Short(4096), Fault::Error(libc::EIO)]);
+        plan(&[InjectedFault::Short(4096), InjectedFault::Error(libc::EIO)]);
         assert_eq!(write().await.unwrap_err().raw_os_error(), Some(libc::EIO));
-        plan(&[Fault::Error(libc::EINTR), Fault::Error(libc::EIO)]);
+        plan(&[InjectedFault::Error(libc::EINTR), InjectedFault::Error(libc::EIO)]);
         assert_eq!(file.fdatasync().await.unwrap_err().raw_os_error(), Some(libc::EIO));
-        plan(&[Fault::Short(0); STALLS_MAX]);
+        plan(&[InjectedFault::Short(0); STALLS_MAX]);
         assert_eq!(write().await.unwrap(), 0);
     });
 }

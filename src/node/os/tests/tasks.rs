@@ -111,15 +111,15 @@ fn a_waker_outlives_the_executor_on_another_thread() {
 #[test]
 fn tasks_that_are_not_done_are_dropped_at_its_end() {
     static DROPPED: AtomicUsize = AtomicUsize::new(0);
-    struct Told;
-    impl Drop for Told {
+    struct TaskSignal;
+    impl Drop for TaskSignal {
         fn drop(&mut self) {
             DROPPED.fetch_add(1, Ordering::SeqCst);
         }
     }
     run(|| async {
         for _ in 0..10 {
-            let held = Told;
+            let held = TaskSignal;
             spawn_local(async move {
                 let _held = held;
                 // Each task waits for another one, and all must be dropped.

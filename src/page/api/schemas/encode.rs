@@ -9,8 +9,8 @@ use crate::page::api::Visitor;
 use crate::page::form::Form;
 use crate::page::problem::{Problem, Result};
 use crate::schemas::{Version, Which};
-use hutong_client::produce::Entry;
-use hutong_schema::wire::Part;
+use hutong_client::produce::OutgoingRecord;
+use hutong_schema::wire::RecordPart;
 
 /// The choice that sends a text as it is typed.
 const PLAIN: &str = "none";
@@ -20,11 +20,12 @@ const PLAIN: &str = "none";
 /// The fields `keySchema` and `valueSchema` are `VERSION:SUBJECT` or `none`. Without them, the
 /// topic's schemas count, and a doubt about those must be `accepted`. `keyMessage` and
 /// `valueMessage` may name a message of a Protobuf schema.
-pub fn entry(visitor: &mut Visitor<'_>, form: &Form, entry: &mut Entry<()>) -> Result<()> {
+pub fn entry(visitor: &mut Visitor<'_>, form: &Form, entry: &mut OutgoingRecord<()>) -> Result<()> {
     // Without a majority, the registry would take long to fail, and no record can be sent.
     visitor.check_majority()?;
     let mut doubts = Vec::new();
-    for (part, field) in [(Part::Key, &mut entry.key), (Part::Value, &mut entry.value)] {
+    for (part, field) in [(RecordPart::Key, &mut entry.key), (RecordPart::Value, &mut entry.value)]
+    {
         let Some(field) = field else { continue };
         let has_header = entry.headers.iter().any(|(name, _)| name == part.header().as_bytes());
         match chosen(visitor, form, part)? {
@@ -47,7 +48,7 @@ pub fn entry(visitor: &mut Visitor<'_>, form: &Form, entry: &mut Entry<()>) -> R
     }
 }
 
-fn chosen(visitor: &mut Visitor<'_>, form: &Form, part: Part) -> Result<Expected> {
+fn chosen(visitor: &mut Visitor<'_>, form: &Form, part: RecordPart) -> Result<Expected> {
     let choice = match form.text(&format!("{}Schema", part.word())) {
         "" => return Ok(expected(visitor, form, part)),
         PLAIN => return Ok(Expected::Nothing),
@@ -62,7 +63,7 @@ fn chosen(visitor: &mut Visitor<'_>, form: &Form, part: Part) -> Result<Expected
 fn encoded(
     visitor: &Visitor<'_>,
     form: &Form,
-    part: Part,
+    part: RecordPart,
     version: &Version,
     json: &[u8],
 ) -> Result<Vec<u8>> {

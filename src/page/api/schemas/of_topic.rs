@@ -19,7 +19,7 @@ use hutong_client::topic::offsets::offsets;
 use hutong_client::topic::settings::settings_without_defaults;
 use hutong_protocol::limits::RIGHTS_NAMES_MAX;
 use hutong_protocol::security::acl::Operation;
-use hutong_schema::wire::{Name, Part};
+use hutong_schema::wire::{RecordPart, SchemaName};
 
 /// What is known of the schema of a topic's keys, or of its values.
 pub enum Expected {
@@ -36,7 +36,7 @@ pub fn schemas(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     visitor.check_majority()?;
     let (mut answer, is_thorough) = (json!({}), !form.text("thorough").is_empty());
     let subjects = subjects_to_look_up(visitor, form);
-    for part in Part::BOTH {
+    for part in RecordPart::BOTH {
         let found = match &subjects {
             Ok(subjects) => find(visitor, form, subjects.as_ref(), part, is_thorough).ok(),
             Err(_) => None,
@@ -53,7 +53,7 @@ pub fn schemas(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 }
 
 /// The schema of one part of the records in the form's topic. The search is thorough.
-pub fn expected(visitor: &mut Visitor<'_>, form: &Form, part: Part) -> Expected {
+pub fn expected(visitor: &mut Visitor<'_>, form: &Form, part: RecordPart) -> Expected {
     let found = subjects_to_look_up(visitor, form)
         .and_then(|subjects| find(visitor, form, subjects.as_ref(), part, true));
     found.unwrap_or_else(|problem| {
@@ -74,7 +74,7 @@ fn find(
     visitor: &mut Visitor<'_>,
     form: &Form,
     subjects: Option<&Subjects>,
-    part: Part,
+    part: RecordPart,
     is_thorough: bool,
 ) -> Result<Expected> {
     if let Some(subjects) = subjects {
@@ -112,7 +112,11 @@ pub fn subjects(visitor: &mut Visitor<'_>, topics: &[impl AsRef<str>]) -> Result
 
 /// The last schema that the newest records of a partition name. It is the fullest of the first
 /// partitions.
-fn name_in_newest(visitor: &mut Visitor<'_>, form: &Form, part: Part) -> Result<Option<Name>> {
+fn name_in_newest(
+    visitor: &mut Visitor<'_>,
+    form: &Form,
+    part: RecordPart,
+) -> Result<Option<SchemaName>> {
     let mut topic = visitor.topic(form)?;
     topic.partitions.retain(|partition| *partition.leader_id >= 0);
     topic.partitions.truncate(WEB_UI_RANGES_MAX);
@@ -134,7 +138,7 @@ fn name_in_newest(visitor: &mut Visitor<'_>, form: &Form, part: Part) -> Result<
 }
 
 /// The latest version of the first subject that has this schema.
-fn of_name(visitor: &mut Visitor<'_>, name: Name, part: Part) -> Result<Expected> {
+fn of_name(visitor: &mut Visitor<'_>, name: SchemaName, part: RecordPart) -> Result<Expected> {
     let why = match readable::named(visitor, name).map(|named| named.users.into_iter().next()) {
         Ok(Some((subject, _))) => {
             return readable::version(visitor, &subject, Which::Latest).map(Expected::Schema);

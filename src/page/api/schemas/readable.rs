@@ -13,10 +13,10 @@ use hutong_protocol::kafka::rights_fields::{self, Granted};
 use hutong_protocol::limits::RIGHTS_NAMES_MAX;
 use hutong_protocol::security::acl::Operation;
 use hutong_schema::registry::subject::{self, DEFAULT_CONTEXT};
-use hutong_schema::wire::Name;
+use hutong_schema::wire::SchemaName;
 
 /// A schema that was found by the name in a record.
-pub struct Named {
+pub struct NamedSchema {
     pub document: Document,
     /// `None` for a GUID whose id the registry doesn't tell.
     pub id: Option<u32>,
@@ -103,12 +103,12 @@ pub fn users(visitor: &mut Visitor<'_>, id: u32) -> Result<Vec<(String, i32)>> {
 }
 
 /// The schema that a record names.
-pub fn named(visitor: &mut Visitor<'_>, name: Name) -> Result<Named> {
+pub fn named(visitor: &mut Visitor<'_>, name: SchemaName) -> Result<NamedSchema> {
     let registry = registry(visitor)?;
     let document = registry.by_name(name)?;
     let id = match name {
-        Name::Id(id) => Some(id),
-        Name::Guid(_) => id_of_guid(registry, name),
+        SchemaName::Id(id) => Some(id),
+        SchemaName::Guid(_) => id_of_guid(registry, name),
     };
     let users = id.map(|id| users(visitor, id)).transpose()?.unwrap_or_default();
     if users.is_empty() && !needs_no_check(visitor) {
@@ -116,18 +116,18 @@ pub fn named(visitor: &mut Visitor<'_>, name: Name) -> Result<Named> {
                    an administrator gives with 'hutong acl allow'";
         return Err(Problem::Forbidden(why.into()));
     }
-    Ok(Named { document, id, users })
+    Ok(NamedSchema { document, id, users })
 }
 
 /// The id of a GUID in the registry's default context.
-fn id_of_guid(registry: Registry<'_>, guid: Name) -> Option<u32> {
+fn id_of_guid(registry: Registry<'_>, guid: SchemaName) -> Option<u32> {
     #[derive(Deserialize)]
-    struct Place {
+    struct SchemaAddress {
         context: String,
         id: u32,
     }
 
     let path = format!("/schemas/guids/{}/ids", name_in_words(guid));
-    let places: Vec<Place> = registry.get(&path).ok()?;
+    let places: Vec<SchemaAddress> = registry.get(&path).ok()?;
     places.into_iter().find(|place| place.context == DEFAULT_CONTEXT).map(|place| place.id)
 }

@@ -5,15 +5,15 @@ use std::time::Instant;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::readable::{self, Named, topic_of};
+use super::readable::{self, NamedSchema, topic_of};
 use crate::page::api::{Visitor, cut};
 use crate::page::form::Form;
 use crate::page::limits::{WEB_UI_ROWS_MAX, WEB_UI_SUBJECT_DETAILS_MAX, WEB_UI_WORK_TIME};
 use crate::page::problem::{Problem, Result};
-use crate::schemas::{Document, Failure, Registry, Which};
+use crate::schemas::{Document, Registry, RegistryFailure, Which};
 use hutong_schema::Schema;
 use hutong_schema::registry::subject::{DEFAULT_CONTEXT, split};
-use hutong_schema::wire::Name;
+use hutong_schema::wire::SchemaName;
 
 /// The subjects that fit the filter. The details of each take a request, so only the first have
 /// them.
@@ -56,7 +56,7 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 
 /// The schema of an `id`, which may be a GUID, or else that of a `subject` and a `version`.
 pub fn schema(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let Named { document, id, users } = match form.text("subject") {
+    let NamedSchema { document, id, users } = match form.text("subject") {
         "" => readable::named(visitor, name(form.text("id"))?)?,
         subject => {
             let found =
@@ -66,7 +66,7 @@ pub fn schema(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             let mut users =
                 if has_context { Vec::new() } else { readable::users(visitor, found.id)? };
             users.retain(|(other, _)| other != subject);
-            Named { document: found.document, id: Some(found.id), users }
+            NamedSchema { document: found.document, id: Some(found.id), users }
         }
     };
     let (text, schema) = for_people(readable::registry(visitor)?, &document)?;
@@ -81,9 +81,9 @@ pub fn schema(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     }))
 }
 
-fn name(text: &str) -> Result<Name> {
-    let guid = || Uuid::try_parse(text).ok().map(|guid| Name::Guid(guid.into_bytes()));
-    let name = text.parse().ok().map(Name::Id).or_else(guid);
+fn name(text: &str) -> Result<SchemaName> {
+    let guid = || Uuid::try_parse(text).ok().map(|guid| SchemaName::Guid(guid.into_bytes()));
+    let name = text.parse().ok().map(SchemaName::Id).or_else(guid);
     name.ok_or_else(|| Problem::Bad("the id of a schema must be a whole number or a GUID".into()))
 }
 
@@ -92,7 +92,7 @@ fn name(text: &str) -> Result<Name> {
 pub(super) fn for_people(
     registry: Registry<'_>,
     document: &Document,
-) -> Result<(String, std::result::Result<Schema, Failure>)> {
+) -> Result<(String, std::result::Result<Schema, RegistryFailure>)> {
     match registry.parse(document) {
         Ok(schema) => Ok((schema.readable_text(), Ok(schema))),
         Err(failure) if failure.may_pass() => Err(failure.into()),

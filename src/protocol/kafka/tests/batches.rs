@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::super::crc::crc32c;
 use super::super::error_code::ErrorCode;
 use super::super::record_batch::{
-    BATCH_HEADER_BYTES, BatchError, BatchHeader, NewRecord, Producer, batches, build_batch,
+    BATCH_HEADER_BYTES, BatchError, BatchHeader, BatchProducer, NewRecord, batches, build_batch,
     build_timed_batch, check, find_timestamp, max_timestamp_record, set_append_time,
     set_base_offset_and_epoch,
 };
@@ -18,7 +18,7 @@ const MAX: usize = 1 << 20;
 const LEFT: u64 = 1 << 20;
 
 fn batch() -> Vec<u8> {
-    let producer = Producer { id: 9, epoch: 2, base_sequence: 40 };
+    let producer = BatchProducer { id: 9, epoch: 2, base_sequence: 40 };
     build_batch(&[(Some(b"key"), b"value"), (None, b"second"), (None, b"")], 1000, producer)
 }
 
@@ -113,7 +113,7 @@ fn every_flipped_bit_that_matters_is_found() {
 #[test]
 fn batches_are_walked_to_the_first_that_is_not_whole() {
     let one = batch();
-    let two = build_batch(&[(None, b"x")], 5, Producer::NONE);
+    let two = build_batch(&[(None, b"x")], 5, BatchProducer::NONE);
     let all = [&one[..], &two, &one].concat();
     let ranges: Vec<_> = batches(&all).map(|(range, _)| range).collect();
     assert_eq!(
@@ -129,7 +129,7 @@ fn records_are_found_by_their_timestamps() {
     let record =
         |timestamp_delta_ms| NewRecord { key: None, value: Some(b"v"), timestamp_delta_ms };
     let records = [record(0), record(50), record(-20), record(90), record(90)];
-    let mut batch = build_timed_batch(&records, 1000, Producer::NONE);
+    let mut batch = build_timed_batch(&records, 1000, BatchProducer::NONE);
     set_base_offset_and_epoch(&mut batch, 70, 0);
     for (timestamp, expected) in
         [(0, Some((70, 1000))), (1001, Some((71, 1050))), (1051, Some((73, 1090))), (1091, None)]

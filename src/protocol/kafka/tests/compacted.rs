@@ -13,8 +13,8 @@ use proptest::prelude::*;
 
 use super::super::compact::{Keyed, keys, retain};
 use super::super::record_batch::{
-    BATCH_HEADER_BYTES, BatchHeader, Producer, build_batch, find_timestamp, max_timestamp_record,
-    set_append_time,
+    BATCH_HEADER_BYTES, BatchHeader, BatchProducer, build_batch, find_timestamp,
+    max_timestamp_record, set_append_time,
 };
 use super::compressed::{FORMS, compressed};
 use super::{Numbers, with_crc};
@@ -174,7 +174,7 @@ fn assert_left_alone(batch: &[u8], what: &str) {
 
 #[test]
 fn a_batch_that_can_not_be_read_to_its_end_is_left_alone() {
-    let plain = build_batch(&[(Some(&b"k"[..]), &b"v"[..]); 3], 1, Producer::NONE);
+    let plain = build_batch(&[(Some(&b"k"[..]), &b"v"[..]); 3], 1, BatchProducer::NONE);
     let second = BATCH_HEADER_BYTES + 9;
     for form in 0..=FORMS.len() {
         let mut good = in_form(&plain, form);
@@ -200,7 +200,7 @@ fn a_batch_that_can_not_be_read_to_its_end_is_left_alone() {
 
 #[test]
 fn a_bomb_is_decompressed_no_further_than_produce_would() {
-    let plain = build_batch(&[(None, b"")], 1, Producer::NONE);
+    let plain = build_batch(&[(None, b"")], 1, BatchProducer::NONE);
     let zeros = |_: &[u8]| zstd::bulk::compress(&vec![0; 1 << 20], 1).unwrap().repeat(200);
     let mut scratch = Vec::new();
     keys(&with_crc(compressed(&plain, 4, zeros)), &mut scratch, |_| panic!("a key"));
@@ -213,7 +213,7 @@ fn a_bomb_is_decompressed_no_further_than_produce_would() {
 fn a_batch_does_not_grow_beyond_the_largest_size() {
     // Blocks that refer to earlier ones have the value once. Independent ones each have it again.
     let value = noise(60_000);
-    let plain = build_batch(&[(Some(&b"k"[..]), &value[..]); 330], 1, Producer::NONE);
+    let plain = build_batch(&[(Some(&b"k"[..]), &value[..]); 330], 1, BatchProducer::NONE);
     let batch = in_form(&plain, 5);
     assert!(batch.len() < RECORD_BATCH_BYTES_MAX);
     assert!(retained(&batch, |record| record.offset > 0) == batch);

@@ -6,7 +6,7 @@ use std::io::Write;
 use proptest::prelude::*;
 
 use super::super::record_batch::{
-    BATCH_HEADER_BYTES, NewRecord, Producer, build_timed_batch, find_timestamp,
+    BATCH_HEADER_BYTES, BatchProducer, NewRecord, build_timed_batch, find_timestamp,
     max_timestamp_record, set_base_offset_and_epoch,
 };
 use super::with_records;
@@ -105,7 +105,7 @@ fn batch() -> (Vec<u8>, Vec<i64>) {
             timestamp_delta_ms,
         })
         .collect();
-    let mut batch = build_timed_batch(&records, BASE, Producer::NONE);
+    let mut batch = build_timed_batch(&records, BASE, BatchProducer::NONE);
     set_base_offset_and_epoch(&mut batch, 500, 3);
     (batch, times.iter().map(|delta| BASE + delta).collect())
 }
@@ -164,7 +164,7 @@ fn a_bomb_is_read_no_further_than_its_bound() {
     let zeros = vec![0; 60_000_000];
     let record = |value, timestamp_delta_ms| NewRecord { key: None, value, timestamp_delta_ms };
     let records = [record(Some(&zeros[..]), 0), record(None, 9)];
-    let plain = build_timed_batch(&records, BASE, Producer::NONE);
+    let plain = build_timed_batch(&records, BASE, BatchProducer::NONE);
     for (codec, compress) in FORMS {
         let batch = compressed(&plain, codec, compress);
         assert!(batch.len() < 4_000_000);
@@ -200,7 +200,7 @@ proptest! {
             value: Some(b"some value that is repeated, some value that is repeated"),
             timestamp_delta_ms,
         });
-        let plain = build_timed_batch(&records, BASE, Producer::NONE);
+        let plain = build_timed_batch(&records, BASE, BatchProducer::NONE);
         let mut batch = compressed(&plain, codec, compress);
         let bytes = batch.len() - BATCH_HEADER_BYTES;
         for (at, byte) in damage {

@@ -7,8 +7,8 @@ use proptest::prelude::*;
 
 use super::super::error_code::ErrorCode;
 use super::super::record_batch::{
-    BATCH_HEADER_BYTES, BatchError, BatchHeader, NewRecord, Producer, build_timed_batch, check,
-    check_records, find_timestamp, set_max_timestamp,
+    BATCH_HEADER_BYTES, BatchError, BatchHeader, BatchProducer, NewRecord, build_timed_batch,
+    check, check_records, find_timestamp, set_max_timestamp,
 };
 use super::compressed::{Compress, FORMS, compressed};
 use super::with_records;
@@ -26,7 +26,7 @@ fn batch(values: &[&[u8]]) -> Vec<u8> {
         .zip(values)
         .map(|(n, value)| NewRecord { key: None, value: Some(value), timestamp_delta_ms: n })
         .collect();
-    build_timed_batch(&records, 1_000_000, Producer::NONE)
+    build_timed_batch(&records, 1_000_000, BatchProducer::NONE)
 }
 
 /// Seven records, one of which is larger than what is decompressed at a time.
@@ -216,7 +216,7 @@ fn the_times_of_records_are_read_from_the_records() {
         };
         let records: Vec<_> = deltas.iter().map(record).collect();
         // The check must ignore the largest timestamp in the header.
-        let mut batch = build_timed_batch(&records, base, Producer::NONE);
+        let mut batch = build_timed_batch(&records, base, BatchProducer::NONE);
         set_max_timestamp(&mut batch, 7);
         let header = check(&batch, usize::MAX, true).expect("its crc was renewed");
         check_records(&header, &batch, &mut LEFT.clone()).expect("they are as they should be")
@@ -232,7 +232,7 @@ fn the_times_of_records_are_read_from_the_records() {
     assert_eq!(with(&[1001, 0], -1).smallest, 1000);
     // A timestamp can't overflow and come out near the present.
     let record = NewRecord { timestamp_delta_ms: i64::MAX, ..NewRecord::default() };
-    let batch = build_timed_batch(&[record], 0, Producer::NONE);
+    let batch = build_timed_batch(&[record], 0, BatchProducer::NONE);
     let header = BatchHeader::read(&batch).expect("a header");
     let header = BatchHeader { base_timestamp: 1000, ..header };
     let times = check_records(&header, &batch, &mut LEFT.clone()).expect("one record");

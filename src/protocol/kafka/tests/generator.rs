@@ -2,7 +2,7 @@
 //! encodes the same bytes again, schema and crate agree.
 
 use super::super::api;
-use super::super::request_schemas::{self, Field, Kind, Struct};
+use super::super::request_schemas::{self, FieldKind, Struct, VersionedField};
 use super::super::varint::put_unsigned;
 use super::super::wire::{put_count, put_string};
 use super::Numbers;
@@ -34,32 +34,32 @@ impl Generator<'_> {
         }
     }
 
-    fn field(&mut self, field: &Field) {
+    fn field(&mut self, field: &VersionedField) {
         match field.kind {
             // Booleans are encoded again as 0 or 1.
-            Kind::Fixed(1) => self.out.push(self.numbers.0 as u8 & 1),
-            Kind::Fixed(bytes) => (0..bytes).for_each(|_| {
+            FieldKind::Fixed(1) => self.out.push(self.numbers.0 as u8 & 1),
+            FieldKind::Fixed(bytes) => (0..bytes).for_each(|_| {
                 let byte = self.numbers.below(256) as u8;
                 self.out.push(byte);
             }),
-            Kind::String { nullable } => self.string(nullable),
-            Kind::Strings { nullable } => {
+            FieldKind::String { nullable } => self.string(nullable),
+            FieldKind::Strings { nullable } => {
                 let count = self.count(nullable);
                 (0..count).for_each(|_| self.string(false));
             }
-            kind @ (Kind::Integers(bytes) | Kind::NullableIntegers(bytes)) => {
-                let count = self.count(matches!(kind, Kind::NullableIntegers(_)));
+            kind @ (FieldKind::Integers(bytes) | FieldKind::NullableIntegers(bytes)) => {
+                let count = self.count(matches!(kind, FieldKind::NullableIntegers(_)));
                 (0..count * bytes).for_each(|byte| self.out.push(byte as u8));
             }
-            Kind::Bytes => {
+            FieldKind::Bytes => {
                 let count = self.count(false);
                 (0..count).for_each(|byte| self.out.push(byte as u8));
             }
-            Kind::Structs { element, nullable } => {
+            FieldKind::Structs { element, nullable } => {
                 let count = self.count(nullable);
                 (0..count).for_each(|_| self.structure(element));
             }
-            Kind::OptionalStruct(inner) => {
+            FieldKind::OptionalStruct(inner) => {
                 if self.numbers.below(2) == 0 {
                     self.out.push(0xff);
                 } else {
@@ -67,7 +67,7 @@ impl Generator<'_> {
                     self.structure(inner);
                 }
             }
-            Kind::Inline(inner) => self.structure(inner),
+            FieldKind::Inline(inner) => self.structure(inner),
         }
     }
 

@@ -20,7 +20,7 @@ use super::super::produce::{
 };
 use super::{frame, header};
 
-type Parts<'a> = Vec<(Vec<u8>, i32, Option<&'a [u8]>)>;
+type ParsedPartitions<'a> = Vec<(Vec<u8>, i32, Option<&'a [u8]>)>;
 
 /// An id for a topic. The crate sends the name or the id, whichever the version has.
 fn id_of(name: &[u8]) -> Uuid {
@@ -58,14 +58,14 @@ fn body(request: &CrateRequest, version: i16) -> Vec<u8> {
     body
 }
 
-fn decode(frame: &[u8]) -> Result<Parts<'_>, DecodeError> {
+fn decode(frame: &[u8]) -> Result<ParsedPartitions<'_>, DecodeError> {
     let request = ProduceRequest::decode(&RequestHeader::decode(frame)?, frame)?;
     let parts = request.partitions().map(|partition| {
         let partition = partition?;
         let records = partition.records.map(|range| &frame[range]);
         Ok((partition.topic.to_vec(), partition.partition, records))
     });
-    let parts: Result<Parts<'_>, DecodeError> = parts.collect();
+    let parts: Result<ParsedPartitions<'_>, DecodeError> = parts.collect();
     assert_eq!(request.check().is_ok(), parts.is_ok());
     parts
 }
@@ -86,7 +86,7 @@ fn requests_of_all_versions_are_walked() {
             let read = ProduceRequest::decode(&header, &frame).expect("a prologue");
             assert_eq!((read.acks, read.timeout_ms, read.topic_count), (-1, 1500, count));
             assert_eq!(read.transactional, version % 2 == 0);
-            let mut expected: Parts<'_> = Vec::new();
+            let mut expected: ParsedPartitions<'_> = Vec::new();
             for (name, partitions) in &topics[..count] {
                 for (index, records) in partitions.iter().enumerate() {
                     expected.push((label(version, name.as_bytes()), index as i32 - 1, *records));

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::*;
-use crate::security::acl::{Decision, Question, explain};
+use crate::security::acl::{AccessQuestion, Decision, explain};
 
 const HOST: &str = "192.0.2.7";
 
@@ -47,7 +47,7 @@ proptest! {
         prop_assert_eq!(set.len(), list.len());
         let (principal, host, kind) = ("User:a", HOST, ResourceKind::Topic);
         let decide = |operation, name: &str| {
-            explain(list.iter().copied(), Question { principal, host, operation, kind, name })
+            explain(list.iter().copied(), AccessQuestion { principal, host, operation, kind, name })
         };
         for name in &names {
             for operation in Operation::VALUES {

@@ -1,12 +1,12 @@
 //! Tests of which schemas can read which, and of the words for those that can't.
 
 use super::{chain, on_small_stack, record, schema};
-use crate::avro::Schema;
+use crate::avro::AvroSchema;
 use crate::limits::DIFFERENCES_MAX;
 use crate::terms::Policy;
 
 /// Each difference as its rule and its path.
-fn found(reader: &Schema, writer: &Schema) -> Vec<String> {
+fn found(reader: &AvroSchema, writer: &AvroSchema) -> Vec<String> {
     let differences = reader.can_read(writer, Policy::default());
     differences.iter().map(|one| format!("{} {}", one.rule, one.path).trim().into()).collect()
 }

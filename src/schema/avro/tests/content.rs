@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::{chain, json, on_small_stack, record, schema};
-use crate::avro::Schema;
+use crate::avro::AvroSchema;
 use crate::avro::limits::EMPTY_ITEMS_MAX;
 use crate::limits::CONTENT_DEPTH_MAX;
 
@@ -27,14 +27,14 @@ const ORDER_JSON: &str = concat!(
 const ORDER: &[u8] = b"\x82\x80\x80\x80\x80\x80\x80\x20\x02\x0e\xe8\x83\xa1\xe5\x90\x8c\x0a\
     \x02\x04\xfb\x1e\x80\xa0\xab\xfe\xf9\x62\x02\x02\x61\x02\0\0\0\0\0\0\xf8\x3f\0\0\0\xff\0";
 
-fn decoded(schema: &Schema, content: &[u8]) -> String {
+fn decoded(schema: &AvroSchema, content: &[u8]) -> String {
     match schema.to_json(content) {
         Ok(json) => String::from_utf8(json).unwrap().replace('"', "'"),
         Err(mismatch) => mismatch.to_string(),
     }
 }
 
-fn encoded(schema: &Schema, text: &str) -> Result<Vec<u8>, String> {
+fn encoded(schema: &AvroSchema, text: &str) -> Result<Vec<u8>, String> {
     schema.from_json(json(text).as_bytes(), None).map_err(|mismatch| mismatch.to_string())
 }
 

@@ -4,20 +4,20 @@ mod compatibility;
 mod content;
 mod schemas;
 
-use super::Schema;
+use super::AvroSchema;
 use crate::terms::{Invalid, Referenced};
 
 fn json(text: &str) -> String {
     text.replace('\'', "\"")
 }
 
-fn parse_with(text: &str, references: &[&str]) -> Result<Schema, Invalid> {
+fn parse_with(text: &str, references: &[&str]) -> Result<AvroSchema, Invalid> {
     let texts: Vec<_> = references.iter().map(|text| json(text)).collect();
     let references: Vec<_> = texts.iter().map(|text| Referenced { name: "other", text }).collect();
-    Schema::parse(&json(text), &references)
+    AvroSchema::parse(&json(text), &references)
 }
 
-fn schema(text: &str) -> Schema {
+fn schema(text: &str) -> AvroSchema {
     parse_with(text, &[]).unwrap_or_else(|why| panic!("{text:.200}: {why}"))
 }
 
@@ -33,7 +33,7 @@ fn record(name: &str, fields: &[impl AsRef<str>]) -> String {
 
 /// Parses a chain of records. `fields` makes a record's fields from the next one's type. A
 /// reference defines them side by side, so that the chain may be longer than a text may be deep.
-fn chain(count: usize, last: &str, fields: impl Fn(&str) -> Vec<String>) -> Schema {
+fn chain(count: usize, last: &str, fields: impl Fn(&str) -> Vec<String>) -> AvroSchema {
     let link = |number: usize| {
         let next = if number == count { last.into() } else { format!("'R{}'", number + 1) };
         record(&format!("R{number}"), &fields(&next))

@@ -1,8 +1,8 @@
 //! The rules for arrays. The items of a tuple follow the rules for the properties of an object.
 
 use super::Comparison;
-use super::goal::{Found, GaveUp, Outcome, Pair};
-use crate::json::graph::{Graph, Id, Node};
+use super::goal::{FoundDifferences, GaveUp, GoalPair, GoalResult};
+use crate::json::graph::{Graph, Id, Subschema};
 use crate::json::kinds::Kinds;
 use crate::json::words::below;
 
@@ -24,7 +24,7 @@ impl Tuple<'_> {
 }
 
 impl<'a> Comparison<'a> {
-    pub(super) fn arrays(&mut self, pair: &Pair<'a>) -> Outcome {
+    pub(super) fn arrays(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let read = self.tuple(&pair.reading.graph, pair.reader, true)?;
         let mut written = Vec::new();
         for writer in &pair.writers {
@@ -33,7 +33,7 @@ impl<'a> Comparison<'a> {
         // The item at this index stands for all later ones.
         let last = written.iter().map(|tuple| tuple.rest_start).fold(read.rest_start, usize::max);
         let length_max = pair.writers.iter().filter_map(|node| node.asserts.sizes[ITEMS].max).min();
-        let mut found = Found::default();
+        let mut found = FoundDifferences::default();
         for index in (0..=last).take_while(|index| length_max.is_none_or(|max| max > *index as u64))
         {
             self.budget.pay(1 + written.len())?;
@@ -46,9 +46,9 @@ impl<'a> Comparison<'a> {
                 found.add(item(pair, reader, is_listed, writers.is_empty()).unwrap_or(differences));
             }
         }
-        let is_unique = |node: &Node| node.asserts.has_unique_items;
+        let is_unique = |node: &Subschema| node.asserts.has_unique_items;
         if is_unique(pair.reader) && !pair.writers.iter().any(|writer| is_unique(writer)) {
-            found.add(Found::one(
+            found.add(FoundDifferences::one(
                 &below(&pair.reader.path, "uniqueItems"),
                 "UNIQUE_ITEMS_ADDED",
                 "the writer's schema allows equal items, but the reader's doesn't: remove \
@@ -62,7 +62,7 @@ impl<'a> Comparison<'a> {
     fn tuple(
         &mut self,
         graph: &'a Graph,
-        node: &'a Node,
+        node: &'a Subschema,
         is_reader: bool,
     ) -> Result<Tuple<'a>, GaveUp> {
         let prefix = &node.prefix_items[..];
@@ -71,8 +71,8 @@ impl<'a> Comparison<'a> {
             return Ok(tuple);
         }
         let parts = self.evaluating_parts(graph, node, is_reader)?;
-        let takes_all = |part: &&Node| part.items.or(part.unevaluated_items).is_some();
-        let may_take_any = |part: &&Node| !is_reader && part.contains.is_some();
+        let takes_all = |part: &&Subschema| part.items.or(part.unevaluated_items).is_some();
+        let may_take_any = |part: &&Subschema| !is_reader && part.contains.is_some();
         if !parts.iter().any(takes_all) && !parts.iter().chain([&node]).any(may_take_any) {
             tuple.rest = node.unevaluated_items;
             let lengths = parts.iter().map(|part| part.prefix_items.len());
@@ -81,8 +81,8 @@ impl<'a> Comparison<'a> {
         Ok(tuple)
     }
 
-    fn contains(&mut self, pair: &Pair<'a>) -> Outcome {
-        let Some(read) = pair.reader.contains else { return Ok(Found::default()) };
+    fn contains(&mut self, pair: &GoalPair<'a>) -> GoalResult {
+        let Some(read) = pair.reader.contains else { return Ok(FoundDifferences::default()) };
         let (mode, wanted) = (pair.goal.mode, pair.reader.asserts.contained);
         let (mut has_enough, mut has_few_enough) = (wanted.min == 0, wanted.max.is_none());
         for writer in &pair.writers {
@@ -97,9 +97,9 @@ impl<'a> Comparison<'a> {
                     && self.covers(mode.negated(), written, &[read], Kinds::ALL)?.is_empty();
         }
         if has_enough && has_few_enough {
-            return Ok(Found::default());
+            return Ok(FoundDifferences::default());
         }
-        Ok(Found::one(
+        Ok(FoundDifferences::one(
             &below(&pair.reader.path, "contains"),
             "CONTAINS_NARROWED",
             "the writer's arrays may not have the items that the reader's \"contains\" asks for: \
@@ -110,7 +110,12 @@ impl<'a> Comparison<'a> {
 
 /// The difference for an item that doesn't fit, unless its subschemas' differences say it better.
 /// `is_listed` says whether the reader's tuple and the writer's have the item.
-fn item(pair: &Pair<'_>, reader: Id, is_listed: (bool, bool), is_open: bool) -> Option<Found> {
+fn item(
+    pair: &GoalPair<'_>,
+    reader: Id,
+    is_listed: (bool, bool),
+    is_open: bool,
+) -> Option<FoundDifferences> {
     let reader = &pair.reading.graph.nodes[reader];
     let is_closed = reader.kinds == Kinds::NONE;
     let (rule, words) = match is_listed {
@@ -131,5 +136,5 @@ fn item(pair: &Pair<'_>, reader: Id, is_listed: (bool, bool), is_open: bool) -> 
         ),
         _ => return None,
     };
-    Some(Found::one(&reader.path, rule, words))
+    Some(FoundDifferences::one(&reader.path, rule, words))
 }

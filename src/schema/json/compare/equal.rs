@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use indexmap::IndexMap;
 
-use super::goal::{Budget, GaveUp};
-use crate::json::graph::{Graph, Id, Node};
+use super::goal::{GaveUp, StepBudget};
+use crate::json::graph::{Graph, Id, Subschema};
 use crate::json::limits::PAIR_STEPS;
 
 /// A node of the left graph, and one of the right.
@@ -24,7 +24,7 @@ impl<'a> Equality<'a> {
     }
 
     /// Whether two nodes have the same keywords, and so have all nodes that they lead to.
-    pub fn holds(&mut self, ids: Ids, budget: &mut Budget) -> Result<bool, GaveUp> {
+    pub fn holds(&mut self, ids: Ids, budget: &mut StepBudget) -> Result<bool, GaveUp> {
         let start = self.targets(ids);
         if let Some(is_equal) = self.known.get(&start) {
             return Ok(*is_equal);
@@ -61,8 +61,12 @@ impl<'a> Equality<'a> {
 }
 
 /// Whether two nodes are equal, apart from what their subschemas say.
-fn look_alike(left: &Node, right: &Node, budget: &mut Budget) -> Result<bool, GaveUp> {
+fn look_alike(
+    left: &Subschema,
+    right: &Subschema,
+    budget: &mut StepBudget,
+) -> Result<bool, GaveUp> {
     budget.pay((PAIR_STEPS + (left.weight() + right.weight()) / 8) as usize)?;
-    let places = |node| Node::edges(node).map(|edge| (edge.keyword, edge.place));
+    let places = |node| Subschema::edges(node).map(|edge| (edge.keyword, edge.place));
     Ok(left.asserts == right.asserts && places(left).eq(places(right)))
 }

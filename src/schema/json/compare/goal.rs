@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use crate::json::graph::{Id, Node};
+use crate::json::graph::{Id, Subschema};
 use crate::json::kinds::Kinds;
 use crate::json::validator::Validator;
 use crate::limits::DIFFERENCES_MAX;
@@ -35,15 +35,15 @@ impl Mode {
 }
 
 /// A goal with its schemas and nodes.
-pub struct Pair<'a> {
+pub struct GoalPair<'a> {
     pub goal: Goal,
     pub reading: &'a Validator,
     pub writing: &'a Validator,
-    pub reader: &'a Node,
-    pub writers: Vec<&'a Node>,
+    pub reader: &'a Subschema,
+    pub writers: Vec<&'a Subschema>,
 }
 
-impl Pair<'_> {
+impl GoalPair<'_> {
     /// Whether both sides allow values of such a type.
     pub fn has(&self, kinds: Kinds) -> bool {
         (self.goal.kinds & self.reader.asserts.types).meets(kinds)
@@ -61,14 +61,14 @@ impl Pair<'_> {
 
 /// The differences that were found. Many goals share them.
 #[derive(Clone, Default)]
-pub struct Found(Vec<Rc<Difference>>);
+pub struct FoundDifferences(Vec<Rc<Difference>>);
 
-impl Found {
-    pub fn one(path: &str, rule: &'static str, words: impl Into<String>) -> Found {
-        Found(vec![Rc::new(Difference { path: path.into(), rule, words: words.into() })])
+impl FoundDifferences {
+    pub fn one(path: &str, rule: &'static str, words: impl Into<String>) -> FoundDifferences {
+        FoundDifferences(vec![Rc::new(Difference { path: path.into(), rule, words: words.into() })])
     }
 
-    pub fn add(&mut self, more: Found) {
+    pub fn add(&mut self, more: FoundDifferences) {
         let known = self.0.len();
         for difference in more.0 {
             if self.0.len() < DIFFERENCES_MAX && !self.0[..known].contains(&difference) {
@@ -93,12 +93,12 @@ impl Found {
 /// The comparison has used up its steps or its depth.
 pub struct GaveUp;
 
-pub type Outcome = Result<Found, GaveUp>;
+pub type GoalResult = Result<FoundDifferences, GaveUp>;
 
 /// The steps that are left.
-pub struct Budget(pub u64);
+pub struct StepBudget(pub u64);
 
-impl Budget {
+impl StepBudget {
     pub fn pay(&mut self, steps: usize) -> Result<(), GaveUp> {
         self.0 = self.0.checked_sub(steps as u64).ok_or(GaveUp)?;
         Ok(())

@@ -1,7 +1,7 @@
 //! The rules for `allOf`, `anyOf`, `oneOf`, `not` and `if`.
 
 use super::Comparison;
-use super::goal::{Found, GaveUp, Goal, Outcome, Pair};
+use super::goal::{FoundDifferences, GaveUp, Goal, GoalPair, GoalResult};
 use crate::json::graph::Id;
 use crate::json::kinds::Kinds;
 use crate::json::words::below;
@@ -10,7 +10,7 @@ impl<'a> Comparison<'a> {
     /// The branches of a writer's `anyOf` or `oneOf`, of which none is among the writers yet.
     pub(super) fn unchosen_branches(
         &mut self,
-        pair: &Pair<'a>,
+        pair: &GoalPair<'a>,
     ) -> Result<Option<&'a [Id]>, GaveUp> {
         let graph = &pair.writing.graph;
         let is_chosen = |id: &Id| {
@@ -27,7 +27,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// The differences of the first of a writer's branches that the reader doesn't cover.
-    pub(super) fn each_branch(&mut self, pair: &Pair<'a>, branches: &[Id]) -> Outcome {
+    pub(super) fn each_branch(&mut self, pair: &GoalPair<'a>, branches: &[Id]) -> GoalResult {
         let Goal { mode, reader, kinds, .. } = pair.goal;
         for branch in branches {
             let found = self.covers(mode, reader, &pair.writers_with([*branch]), kinds)?;
@@ -35,12 +35,12 @@ impl<'a> Comparison<'a> {
                 return Ok(found);
             }
         }
-        Ok(Found::default())
+        Ok(FoundDifferences::default())
     }
 
-    pub(super) fn logic(&mut self, pair: &Pair<'a>) -> Outcome {
+    pub(super) fn logic(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let Goal { mode, kinds, ref writers, .. } = pair.goal;
-        let mut found = Found::default();
+        let mut found = FoundDifferences::default();
         for part in &pair.reader.all_of {
             found.add(self.covers(mode, *part, writers, kinds)?);
         }
@@ -57,7 +57,7 @@ impl<'a> Comparison<'a> {
 
     fn is_unchanged_union(
         &mut self,
-        pair: &Pair<'a>,
+        pair: &GoalPair<'a>,
         keyword: &str,
         branches: &[Id],
     ) -> Result<bool, GaveUp> {
@@ -75,19 +75,19 @@ impl<'a> Comparison<'a> {
     }
 
     /// For each type that the writer allows, one of the reader's branches must cover it.
-    fn union(&mut self, pair: &Pair<'a>, keyword: &str, branches: &[Id]) -> Outcome {
+    fn union(&mut self, pair: &GoalPair<'a>, keyword: &str, branches: &[Id]) -> GoalResult {
         let path = below(&pair.reader.path, keyword);
         let was_any_of = pair.writers.iter().any(|writer| !writer.any_of.is_empty())
             && pair.writers.iter().all(|writer| writer.one_of.is_empty());
         let forbids_overlap = keyword == "oneOf" && (pair.goal.mode.is_exact || was_any_of);
-        let (mut found, mut missing) = (Found::default(), Kinds::NONE);
+        let (mut found, mut missing) = (FoundDifferences::default(), Kinds::NONE);
         for kind in pair.goal.kinds.each().filter(|kind| pair.has(*kind)) {
             let has_kind = |id: &Id| pair.reading.graph.nodes[*id].kinds.meets(kind);
             let candidates: Vec<Id> = branches.iter().copied().filter(has_kind).collect();
             if candidates.is_empty() {
                 missing = missing | kind;
             } else if candidates.len() > 1 && forbids_overlap {
-                found.add(Found::one(
+                found.add(FoundDifferences::one(
                     &path,
                     "COMBINED_TYPE_CHANGED",
                     "the reader's oneOf refuses a value that fits two alternatives, but the \
@@ -102,28 +102,28 @@ impl<'a> Comparison<'a> {
                 "the writer's schema allows {}, but no alternative of the reader's does: add one",
                 missing.words()
             );
-            found.add(Found::one(&path, "SUM_TYPE_NARROWED", words));
+            found.add(FoundDifferences::one(&path, "SUM_TYPE_NARROWED", words));
         }
         Ok(found)
     }
 
     fn some_branch(
         &mut self,
-        pair: &Pair<'a>,
+        pair: &GoalPair<'a>,
         path: &str,
         branches: &[Id],
         kind: Kinds,
-    ) -> Outcome {
+    ) -> GoalResult {
         // Most branches stay as they are, and that is quicker to see than why the others differ.
         for branch in branches {
             self.budget.pay(pair.writers.len())?;
             for writer in &pair.goal.writers {
                 if self.are_equal(pair, *branch, *writer)? {
-                    return Ok(Found::default());
+                    return Ok(FoundDifferences::default());
                 }
             }
         }
-        let mut nearest = Found::default();
+        let mut nearest = FoundDifferences::default();
         for branch in branches {
             let found = self.covers(pair.goal.mode, *branch, &pair.goal.writers, kind)?;
             if found.is_empty() || branches.len() == 1 {
@@ -133,7 +133,7 @@ impl<'a> Comparison<'a> {
                 nearest = found;
             }
         }
-        let mut found = Found::one(
+        let mut found = FoundDifferences::one(
             path,
             "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
             "no alternative of the reader's schema allows all that the writer's does: keep each \
@@ -144,18 +144,18 @@ impl<'a> Comparison<'a> {
     }
 
     /// The reader may only forbid what the writer forbids.
-    fn not(&mut self, pair: &Pair<'a>) -> Outcome {
+    fn not(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let Goal { mode, kinds, .. } = pair.goal;
         let can_apply = |id: &Id| pair.reading.graph.nodes[*id].kinds.meets(kinds);
         let Some(forbidden) = pair.reader.not.filter(can_apply) else {
-            return Ok(Found::default());
+            return Ok(FoundDifferences::default());
         };
         for written in pair.writers.iter().filter_map(|writer| writer.not) {
             if self.covers(mode.negated(), written, &[forbidden], kinds)?.is_empty() {
-                return Ok(Found::default());
+                return Ok(FoundDifferences::default());
             }
         }
-        Ok(Found::one(
+        Ok(FoundDifferences::one(
             &below(&pair.reader.path, "not"),
             "NOT_TYPE_EXTENDED",
             "the reader's \"not\" may forbid what the writer's schema allows: forbid no more \
@@ -164,9 +164,9 @@ impl<'a> Comparison<'a> {
     }
 
     /// The writer's `then` and `else` only count if it has the same `if`.
-    fn condition(&mut self, pair: &Pair<'a>) -> Outcome {
+    fn condition(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let Goal { mode, kinds, .. } = pair.goal;
-        let Some(condition) = pair.reader.condition else { return Ok(Found::default()) };
+        let Some(condition) = pair.reader.condition else { return Ok(FoundDifferences::default()) };
         let (mut thens, mut otherwises, mut is_known) = (Vec::new(), Vec::new(), false);
         for writer in &pair.writers {
             if let Some(written) = writer.condition
@@ -177,7 +177,7 @@ impl<'a> Comparison<'a> {
                 otherwises.extend(writer.otherwise);
             }
         }
-        let mut found = Found::default();
+        let mut found = FoundDifferences::default();
         for (read, written) in [(pair.reader.then, thens), (pair.reader.otherwise, otherwises)] {
             if let Some(read) = read {
                 found.add(self.covers(mode, read, &pair.writers_with(written), kinds)?);
@@ -186,7 +186,7 @@ impl<'a> Comparison<'a> {
         if is_known || found.is_empty() {
             return Ok(found);
         }
-        Ok(Found::one(
+        Ok(FoundDifferences::one(
             &below(&pair.reader.path, "if"),
             "CONDITION_CHANGED",
             "the writer's schema lacks this \"if\", so its records may not fit the reader's \

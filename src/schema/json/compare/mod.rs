@@ -26,7 +26,7 @@ use super::limits::{COMPARE_DEPTH_MAX, COMPARE_STEPS, PAIR_STEPS};
 use super::validator::Validator;
 use crate::terms::{Difference, Policy};
 use equal::Equality;
-use goal::{Budget, Found, GaveUp, Goal, Mode, Outcome, Pair};
+use goal::{FoundDifferences, GaveUp, Goal, GoalPair, GoalResult, Mode, StepBudget};
 
 pub fn differences(reader: &Validator, writer: &Validator, policy: Policy) -> Vec<Difference> {
     let found = differences_by(reader, writer, policy);
@@ -40,7 +40,7 @@ fn differences_by(reader: &Validator, writer: &Validator, policy: Policy) -> Vec
     let mut comparison = Comparison {
         reader,
         writer,
-        budget: Budget(COMPARE_STEPS),
+        budget: StepBudget(COMPARE_STEPS),
         depth: 0,
         equality: Equality::new(&reader.graph, &writer.graph),
         assumed: IndexSet::new(),
@@ -63,21 +63,21 @@ fn differences_by(reader: &Validator, writer: &Validator, policy: Policy) -> Vec
 struct Comparison<'a> {
     reader: &'a Validator,
     writer: &'a Validator,
-    budget: Budget,
+    budget: StepBudget,
     depth: usize,
     equality: Equality<'a>,
     /// The goals that hold, if those that are still being compared do. This ends recursion.
     assumed: IndexSet<Goal>,
-    failed: HashMap<Goal, Found>,
+    failed: HashMap<Goal, FoundDifferences>,
     regexes: HashMap<&'a str, Option<Regex>>,
 }
 
 impl<'a> Comparison<'a> {
     /// Why the node `reader` doesn't allow each value of these `kinds` that fits all `writers`.
-    fn covers(&mut self, mode: Mode, reader: Id, writers: &[Id], kinds: Kinds) -> Outcome {
+    fn covers(&mut self, mode: Mode, reader: Id, writers: &[Id], kinds: Kinds) -> GoalResult {
         let pair = self.pair(mode, reader, writers, kinds)?;
         if pair.goal.kinds == Kinds::NONE || pair.reader.is_empty() || self.is_unchanged(&pair)? {
-            return Ok(Found::default());
+            return Ok(FoundDifferences::default());
         }
         if let Some(found) = self.failed.get(&pair.goal) {
             self.budget.pay(found.len() * PAIR_STEPS as usize)?;
@@ -85,7 +85,7 @@ impl<'a> Comparison<'a> {
         }
         let (first_assumption, is_new) = self.assumed.insert_full(pair.goal.clone());
         if !is_new {
-            return Ok(Found::default());
+            return Ok(FoundDifferences::default());
         }
         self.depth += 1;
         if self.depth > COMPARE_DEPTH_MAX {
@@ -109,7 +109,7 @@ impl<'a> Comparison<'a> {
         reader: Id,
         writers: &[Id],
         mut kinds: Kinds,
-    ) -> Result<Pair<'a>, GaveUp> {
+    ) -> Result<GoalPair<'a>, GaveUp> {
         let (reading, writing) =
             if mode.is_swapped { (self.writer, self.reader) } else { (self.reader, self.writer) };
         let (mut ids, mut unseen) = (BTreeSet::new(), writers.to_vec());
@@ -124,7 +124,7 @@ impl<'a> Comparison<'a> {
             }
         }
         let reader = reading.graph.target(reader);
-        Ok(Pair {
+        Ok(GoalPair {
             reading,
             writing,
             reader: &reading.graph.nodes[reader],
@@ -133,7 +133,7 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    fn is_unchanged(&mut self, pair: &Pair<'a>) -> Result<bool, GaveUp> {
+    fn is_unchanged(&mut self, pair: &GoalPair<'a>) -> Result<bool, GaveUp> {
         for writer in &pair.goal.writers {
             if self.are_equal(pair, pair.goal.reader, *writer)? {
                 return Ok(true);
@@ -142,12 +142,12 @@ impl<'a> Comparison<'a> {
         Ok(false)
     }
 
-    fn are_equal(&mut self, pair: &Pair<'a>, reader: Id, writer: Id) -> Result<bool, GaveUp> {
+    fn are_equal(&mut self, pair: &GoalPair<'a>, reader: Id, writer: Id) -> Result<bool, GaveUp> {
         let ids = if pair.goal.mode.is_swapped { (writer, reader) } else { (reader, writer) };
         self.equality.holds(ids, &mut self.budget)
     }
 
-    fn decide(&mut self, pair: &Pair<'a>) -> Outcome {
+    fn decide(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         if let Some(found) = self.listed_values(pair)? {
             return Ok(found);
         }
@@ -157,13 +157,13 @@ impl<'a> Comparison<'a> {
         // To go through each union's branches multiplies the work, and often isn't needed. But
         // without them, a property that they list would look new, which the lenient policy allows.
         if !pair.goal.mode.is_lenient && self.keywords(pair)?.is_empty() {
-            return Ok(Found::default());
+            return Ok(FoundDifferences::default());
         }
         self.each_branch(pair, branches)
     }
 
     /// Compares each keyword of the reader with what the writers say.
-    fn keywords(&mut self, pair: &Pair<'a>) -> Outcome {
+    fn keywords(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         self.budget.pay(pair.reader.weight() as usize / 8 * pair.writers.len().max(1))?;
         let mut found = self.scalars(pair)?;
         if pair.has(Kinds::OBJECT) {

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::Comparison;
-use super::goal::{Found, GaveUp, Outcome, Pair};
-use crate::json::graph::{Graph, Id, Node};
+use super::goal::{FoundDifferences, GaveUp, GoalPair, GoalResult};
+use crate::json::graph::{Graph, Id, Subschema};
 use crate::json::kinds::Kinds;
 use crate::json::limits::PAIR_STEPS;
 use crate::json::pattern::are_disjoint;
@@ -13,19 +13,19 @@ use crate::json::words::{below, quoted};
 use crate::limits::DIFFERENCES_MAX;
 
 /// What one node says about the properties of an object.
-struct Model<'a> {
+struct PropertyRules<'a> {
     graph: &'a Graph,
-    node: &'a Node,
+    node: &'a Subschema,
     /// What applies to a property that none of the `listers` has a name or a pattern for.
     rest: Option<Id>,
     /// The node itself. For `unevaluatedProperties`, also its parts.
-    listers: Vec<&'a Node>,
+    listers: Vec<&'a Subschema>,
     /// Whether it is the reader's. In doubt, a reader's subschema applies, and a writer's doesn't.
     is_reader: bool,
 }
 
 impl<'a> Comparison<'a> {
-    pub(super) fn objects(&mut self, pair: &Pair<'a>) -> Outcome {
+    pub(super) fn objects(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let read = self.model(&pair.reading.graph, pair.reader, true)?;
         let mut written = Vec::new();
         for writer in &pair.writers {
@@ -38,7 +38,7 @@ impl<'a> Comparison<'a> {
                 names.extend(lister.properties.keys());
             }
         }
-        let mut found = Found::default();
+        let mut found = FoundDifferences::default();
         for name in names {
             found.add(self.property(pair, &read, &written, name)?);
         }
@@ -60,15 +60,21 @@ impl<'a> Comparison<'a> {
     fn model(
         &mut self,
         graph: &'a Graph,
-        node: &'a Node,
+        node: &'a Subschema,
         is_reader: bool,
-    ) -> Result<Model<'a>, GaveUp> {
-        let mut model =
-            Model { graph, node, rest: node.additional_properties, listers: vec![node], is_reader };
+    ) -> Result<PropertyRules<'a>, GaveUp> {
+        let mut model = PropertyRules {
+            graph,
+            node,
+            rest: node.additional_properties,
+            listers: vec![node],
+            is_reader,
+        };
         if model.rest.is_none() && node.unevaluated_properties.is_some() {
             let parts = self.evaluating_parts(graph, node, is_reader)?;
-            let takes_all =
-                |part: &&Node| part.additional_properties.or(part.unevaluated_properties).is_some();
+            let takes_all = |part: &&Subschema| {
+                part.additional_properties.or(part.unevaluated_properties).is_some()
+            };
             if !parts.iter().any(takes_all) {
                 model.rest = node.unevaluated_properties;
                 model.listers.extend(parts);
@@ -82,9 +88,9 @@ impl<'a> Comparison<'a> {
     pub(super) fn evaluating_parts(
         &mut self,
         graph: &'a Graph,
-        node: &'a Node,
+        node: &'a Subschema,
         is_reader: bool,
-    ) -> Result<Vec<&'a Node>, GaveUp> {
+    ) -> Result<Vec<&'a Subschema>, GaveUp> {
         let (mut seen, mut unseen) = (BTreeSet::new(), vec![node]);
         while let Some(node) = unseen.pop() {
             for edge in node.edges_in_place() {
@@ -98,7 +104,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// The subschemas that models apply to the property of this name.
-    fn applying(&mut self, models: &[Model<'a>], name: &str) -> Result<Vec<Id>, GaveUp> {
+    fn applying(&mut self, models: &[PropertyRules<'a>], name: &str) -> Result<Vec<Id>, GaveUp> {
         let mut ids = Vec::new();
         for model in models {
             ids.extend(model.node.properties.get(name));
@@ -138,20 +144,20 @@ impl<'a> Comparison<'a> {
 
     fn property(
         &mut self,
-        pair: &Pair<'a>,
-        read: &Model<'a>,
-        written: &[Model<'a>],
+        pair: &GoalPair<'a>,
+        read: &PropertyRules<'a>,
+        written: &[PropertyRules<'a>],
         name: &str,
-    ) -> Outcome {
+    ) -> GoalResult {
         self.budget.pay(written.iter().map(|model| model.listers.len()).sum())?;
         let is_in_reader = pair.reader.properties.contains_key(name);
         let is_in_writer = is_listed(written, name);
         if pair.goal.mode.is_lenient && is_in_reader != is_in_writer && !pair.is_required(name) {
-            return Ok(Found::default());
+            return Ok(FoundDifferences::default());
         }
         let readers = self.applying(std::slice::from_ref(read), name)?;
         let writers = self.applying(written, name)?;
-        let mut found = Found::default();
+        let mut found = FoundDifferences::default();
         for reader in &readers {
             found.add(self.covers(pair.goal.mode, *reader, &writers, Kinds::ALL)?);
         }
@@ -164,25 +170,25 @@ impl<'a> Comparison<'a> {
     /// Compares `patternProperties` and `additionalProperties` on the names that nobody lists.
     fn unnamed_properties(
         &mut self,
-        pair: &Pair<'a>,
-        read: &Model<'a>,
-        written: &[Model<'a>],
-    ) -> Outcome {
-        let mut found = Found::default();
+        pair: &GoalPair<'a>,
+        read: &PropertyRules<'a>,
+        written: &[PropertyRules<'a>],
+    ) -> GoalResult {
+        let mut found = FoundDifferences::default();
         for (pattern, id) in &pair.reader.pattern_properties {
-            let may_match = |model: &Model<'a>, other: Option<&str>| {
+            let may_match = |model: &PropertyRules<'a>, other: Option<&str>| {
                 if model.node.pattern_properties.contains_key(pattern) {
                     return other == Some(pattern.as_str());
                 }
                 other.is_none_or(|other| !are_disjoint(pattern, other))
             };
             let differences = self.unnamed(pair, *id, written, may_match)?;
-            let is_old = |writer: &&Node| writer.pattern_properties.contains_key(pattern);
+            let is_old = |writer: &&Subschema| writer.pattern_properties.contains_key(pattern);
             if differences.is_empty() || pair.writers.iter().any(is_old) {
                 found.add(differences);
                 continue;
             }
-            found.add(Found::one(
+            found.add(FoundDifferences::one(
                 &below(&below(&pair.reader.path, "patternProperties"), pattern),
                 "PATTERN_PROPERTY_ADDED",
                 "the writer's schema allows other values under names that match this pattern \
@@ -190,7 +196,7 @@ impl<'a> Comparison<'a> {
             ));
         }
         let Some(rest) = read.rest else { return Ok(found) };
-        let is_rest = |_: &Model<'a>, pattern: Option<&str>| {
+        let is_rest = |_: &PropertyRules<'a>, pattern: Option<&str>| {
             let has = |text: &str| {
                 read.listers.iter().any(|node| node.pattern_properties.contains_key(text))
             };
@@ -210,18 +216,18 @@ impl<'a> Comparison<'a> {
     /// `counts` picks among that writer's patterns, where `None` stands for all other names.
     fn unnamed(
         &mut self,
-        pair: &Pair<'a>,
+        pair: &GoalPair<'a>,
         reader: Id,
-        written: &[Model<'a>],
-        counts: impl Fn(&Model<'a>, Option<&str>) -> bool,
-    ) -> Outcome {
+        written: &[PropertyRules<'a>],
+        counts: impl Fn(&PropertyRules<'a>, Option<&str>) -> bool,
+    ) -> GoalResult {
         let mode = pair.goal.mode;
         let mut found = self.covers(mode, reader, &[], Kinds::ALL)?;
         for model in written.iter().filter(|model| model.has_unnamed()) {
             if found.is_empty() {
                 break;
             }
-            found = Found::default();
+            found = FoundDifferences::default();
             for pattern in model.listers.iter().flat_map(|node| node.pattern_properties.keys()) {
                 self.budget.pay(PAIR_STEPS as usize + pattern.len())?;
                 if counts(model, Some(pattern)) {
@@ -238,8 +244,8 @@ impl<'a> Comparison<'a> {
         Ok(found)
     }
 
-    fn dependencies(&mut self, pair: &Pair<'a>, written: &[Model<'a>]) -> Outcome {
-        let mut found = Found::default();
+    fn dependencies(&mut self, pair: &GoalPair<'a>, written: &[PropertyRules<'a>]) -> GoalResult {
+        let mut found = FoundDifferences::default();
         for (name, read) in &pair.reader.dependent {
             let is_forbidden = |id: &Id| pair.writing.graph.nodes[*id].kinds == Kinds::NONE;
             if self.applying(written, name)?.iter().any(is_forbidden) {
@@ -258,20 +264,24 @@ impl<'a> Comparison<'a> {
                  remove the dependency",
                 quoted(name)
             );
-            found.add(Found::one(&pair.reading.graph.nodes[*read].path, "DEPENDENCY_ADDED", words));
+            found.add(FoundDifferences::one(
+                &pair.reading.graph.nodes[*read].path,
+                "DEPENDENCY_ADDED",
+                words,
+            ));
         }
         Ok(found)
     }
 }
 
-impl Model<'_> {
+impl PropertyRules<'_> {
     /// Whether it says anything about properties that it has no name for.
     fn has_unnamed(&self) -> bool {
         self.rest.is_some() || !self.node.pattern_properties.is_empty()
     }
 }
 
-fn is_listed(models: &[Model<'_>], name: &str) -> bool {
+fn is_listed(models: &[PropertyRules<'_>], name: &str) -> bool {
     models.iter().flat_map(|model| &model.listers).any(|node| node.properties.contains_key(name))
 }
 
@@ -279,12 +289,12 @@ fn is_open(graph: &Graph, ids: impl IntoIterator<Item = Id>) -> bool {
     ids.into_iter().all(|id| graph.nodes[graph.target(id)].is_empty())
 }
 
-fn path_of(pair: &Pair<'_>, name: &str) -> String {
+fn path_of(pair: &GoalPair<'_>, name: &str) -> String {
     below(&below(&pair.reader.path, "properties"), name)
 }
 
 /// The difference for a property that only the reader lists.
-fn added(pair: &Pair<'_>, name: &str, writers: &[Id]) -> Found {
+fn added(pair: &GoalPair<'_>, name: &str, writers: &[Id]) -> FoundDifferences {
     let (path, name) = (path_of(pair, name), quoted(name));
     if is_open(&pair.writing.graph, writers.iter().copied()) {
         let words = format!(
@@ -294,17 +304,21 @@ fn added(pair: &Pair<'_>, name: &str, writers: &[Id]) -> Found {
              optional properties come and go, or have \"additionalProperties\": false from the \
              first version on"
         );
-        return Found::one(&path, "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", words);
+        return FoundDifferences::one(&path, "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", words);
     }
     let words = format!(
         "the writer's additionalProperties or patternProperties allow values for {name} that the \
          reader's property refuses: allow them, or set the subject's compatibilityPolicy to LENIENT"
     );
-    Found::one(&path, "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", words)
+    FoundDifferences::one(
+        &path,
+        "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+        words,
+    )
 }
 
 /// The difference for a property that only the writer lists.
-fn removed(pair: &Pair<'_>, name: &str, readers: &[Id]) -> Found {
+fn removed(pair: &GoalPair<'_>, name: &str, readers: &[Id]) -> FoundDifferences {
     let cure = if pair.is_required(name) {
         "list it there too"
     } else {
@@ -324,10 +338,10 @@ fn removed(pair: &Pair<'_>, name: &str, readers: &[Id]) -> Found {
         "the writer's schema has the property {name}, but the reader's doesn't list it and \
          {cause}: {cure}"
     );
-    Found::one(&path, rule, words)
+    FoundDifferences::one(&path, rule, words)
 }
 
-fn narrowed_rest(pair: &Pair<'_>, rest: Id) -> Found {
+fn narrowed_rest(pair: &GoalPair<'_>, rest: Id) -> FoundDifferences {
     let is_closed = pair.reading.graph.nodes[rest].kinds == Kinds::NONE;
     let keyword = match pair.reader.additional_properties {
         Some(_) => "additionalProperties",
@@ -340,12 +354,12 @@ fn narrowed_rest(pair: &Pair<'_>, rest: Id) -> Found {
     );
     let rule =
         if is_closed { "ADDITIONAL_PROPERTIES_REMOVED" } else { "ADDITIONAL_PROPERTIES_NARROWED" };
-    Found::one(&below(&pair.reader.path, keyword), rule, words)
+    FoundDifferences::one(&below(&pair.reader.path, keyword), rule, words)
 }
 
 /// A property may only become required if it has a default.
-fn required(pair: &Pair<'_>, written: &[Model<'_>]) -> Found {
-    let mut found = Found::default();
+fn required(pair: &GoalPair<'_>, written: &[PropertyRules<'_>]) -> FoundDifferences {
+    let mut found = FoundDifferences::default();
     for name in &pair.reader.asserts.required {
         if found.len() == DIFFERENCES_MAX {
             break;
@@ -367,7 +381,7 @@ fn required(pair: &Pair<'_>, written: &[Model<'_>]) -> Found {
              make it optional, or give it a default",
             quoted(name)
         );
-        found.add(Found::one(&path_of(pair, name), rule, words));
+        found.add(FoundDifferences::one(&path_of(pair, name), rule, words));
     }
     found
 }

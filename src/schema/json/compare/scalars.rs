@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use serde_json::{Number, Value, json};
 
 use super::Comparison;
-use super::goal::{Found, GaveUp, Outcome, Pair};
+use super::goal::{FoundDifferences, GaveUp, GoalPair, GoalResult};
 use crate::json::graph::{Asserts, Bound, Id, SIZES};
 use crate::json::kinds::Kinds;
 use crate::json::limits::PAIR_STEPS;
@@ -32,7 +32,10 @@ const DIVISION_STEPS: usize = 5000;
 
 impl<'a> Comparison<'a> {
     /// If the writer allows only a list of values, checks each with the reader.
-    pub(super) fn listed_values(&mut self, pair: &Pair<'a>) -> Result<Option<Found>, GaveUp> {
+    pub(super) fn listed_values(
+        &mut self,
+        pair: &GoalPair<'a>,
+    ) -> Result<Option<FoundDifferences>, GaveUp> {
         let has_few_values = pair.goal.kinds - Kinds::NULL - Kinds::BOOLEAN == Kinds::NONE;
         let values: Vec<Value> =
             match pair.writers.iter().find_map(|writer| writer.asserts.values.as_ref()) {
@@ -42,7 +45,7 @@ impl<'a> Comparison<'a> {
                 }
                 None => return Ok(None),
             };
-        let mut found = Found::default();
+        let mut found = FoundDifferences::default();
         'values: for mut value in values {
             let text = key(&value);
             self.budget.pay(PAIR_STEPS as usize + text.len())?;
@@ -60,7 +63,7 @@ impl<'a> Comparison<'a> {
                 "the writer's schema allows the value {}, but the reader's doesn't: allow it there",
                 short(&text)
             );
-            found.add(Found::one(&pair.reader.path, "ENUM_ARRAY_NARROWED", words));
+            found.add(FoundDifferences::one(&pair.reader.path, "ENUM_ARRAY_NARROWED", words));
         }
         Ok(Some(found))
     }
@@ -80,10 +83,10 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    pub(super) fn scalars(&mut self, pair: &Pair<'a>) -> Outcome {
+    pub(super) fn scalars(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let mut found = types(pair);
         if pair.reader.asserts.values.is_some() && pair.has(Kinds::ALL) {
-            found.add(Found::one(
+            found.add(FoundDifferences::one(
                 &pair.reader.path,
                 "ENUM_ADDED",
                 "the reader's schema allows only the values of its enum or const, but the \
@@ -104,18 +107,20 @@ impl<'a> Comparison<'a> {
         Ok(found)
     }
 
-    fn multiple_of(&mut self, pair: &Pair<'a>) -> Outcome {
-        let Some(factor) = &pair.reader.asserts.multiple_of else { return Ok(Found::default()) };
+    fn multiple_of(&mut self, pair: &GoalPair<'a>) -> GoalResult {
+        let Some(factor) = &pair.reader.asserts.multiple_of else {
+            return Ok(FoundDifferences::default());
+        };
         let written = pair.writers.iter().filter_map(|writer| writer.asserts.multiple_of.clone());
         let of_integers = (!pair.goal.kinds.meets(Kinds::FRACTION)).then(|| Number::from(1));
         for step in written.clone().chain(of_integers) {
             if step == *factor {
-                return Ok(Found::default());
+                return Ok(FoundDifferences::default());
             }
             self.budget.pay(DIVISION_STEPS)?;
             let multiples = jsonschema::options().offline().build(&json!({"multipleOf": factor}));
             if multiples.is_ok_and(|multiples| multiples.is_valid(&step.into())) {
-                return Ok(Found::default());
+                return Ok(FoundDifferences::default());
             }
         }
         let rules = ["MULTIPLE_OF_ADDED", "MULTIPLE_OF_CHANGED"];
@@ -123,10 +128,10 @@ impl<'a> Comparison<'a> {
     }
 }
 
-fn types(pair: &Pair<'_>) -> Found {
+fn types(pair: &GoalPair<'_>) -> FoundDifferences {
     let (written, read) = (pair.goal.kinds, pair.reader.asserts.types);
     if written - read == Kinds::NONE {
-        return Found::default();
+        return FoundDifferences::default();
     }
     let words = format!(
         "the writer's schema allows {}, but the reader's allows {}: keep the type or add to it, or \
@@ -135,19 +140,19 @@ fn types(pair: &Pair<'_>) -> Found {
         read.words()
     );
     let rule = if written.meets(read) { "TYPE_NARROWED" } else { "TYPE_CHANGED" };
-    Found::one(&pair.reader.path, rule, words)
+    FoundDifferences::one(&pair.reader.path, rule, words)
 }
 
 fn bound(
-    pair: &Pair<'_>,
+    pair: &GoalPair<'_>,
     of: fn(&Asserts) -> &Option<Bound>,
     inward: Ordering,
     rules: [&'static str; 2],
-) -> Found {
-    let Some(read) = of(&pair.reader.asserts) else { return Found::default() };
+) -> FoundDifferences {
+    let Some(read) = of(&pair.reader.asserts) else { return FoundDifferences::default() };
     let mut written = pair.writers.iter().filter_map(|writer| of(&writer.asserts).as_ref());
     if written.clone().any(|written| written.is_within(read, inward)) {
-        return Found::default();
+        return FoundDifferences::default();
     }
     let words = |bound: &Bound| {
         format!("{}{}", bound.limit, if bound.is_exclusive { " (exclusive)" } else { "" })
@@ -156,18 +161,18 @@ fn bound(
     stricter(pair, keyword, words(read), written.next().map(words), rules)
 }
 
-fn pattern(pair: &Pair<'_>) -> Found {
-    let Some(read) = &pair.reader.asserts.pattern else { return Found::default() };
+fn pattern(pair: &GoalPair<'_>) -> FoundDifferences {
+    let Some(read) = &pair.reader.asserts.pattern else { return FoundDifferences::default() };
     let mut written = pair.writers.iter().filter_map(|writer| writer.asserts.pattern.as_deref());
     if written.clone().any(|written| written == read) {
-        return Found::default();
+        return FoundDifferences::default();
     }
     let rules = ["PATTERN_ADDED", "PATTERN_CHANGED"];
     stricter(pair, "pattern", quoted(read), written.next().map(quoted), rules)
 }
 
-fn sizes(pair: &Pair<'_>) -> Found {
-    let mut found = Found::default();
+fn sizes(pair: &GoalPair<'_>) -> FoundDifferences {
+    let mut found = FoundDifferences::default();
     for (at, (min_keyword, max_keyword, kind)) in SIZES.into_iter().enumerate() {
         if !pair.has(kind) {
             continue;
@@ -189,12 +194,12 @@ fn sizes(pair: &Pair<'_>) -> Found {
 
 /// The difference for a keyword that the writer lacks, or has with another value.
 fn stricter(
-    pair: &Pair<'_>,
+    pair: &GoalPair<'_>,
     keyword: &str,
     read: impl std::fmt::Display,
     written: Option<impl std::fmt::Display>,
     [added, changed]: [&'static str; 2],
-) -> Found {
+) -> FoundDifferences {
     let (rule, rest) = match written {
         Some(written) => (changed, format!("{written}: keep the writer's value, or remove it")),
         None => (added, "none: remove it".into()),
@@ -203,5 +208,5 @@ fn stricter(
         "the reader's {keyword} of {read} may refuse what was written, since the writer's schema \
          has {rest}"
     );
-    Found::one(&below(&pair.reader.path, keyword), rule, words)
+    FoundDifferences::one(&below(&pair.reader.path, keyword), rule, words)
 }

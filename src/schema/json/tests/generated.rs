@@ -157,7 +157,7 @@ proptest! {
     fn each_text_of_a_schema_is_the_same_schema(schema in schemas(&["allOf", "anyOf", "oneOf"])) {
         let schema = parse(&in_draft(schema, DRAFT_2020));
         for text in [schema.stored_text(false), schema.stored_text(true), schema.readable_text()] {
-            let again = Schema::parse(&text, &[]).unwrap();
+            let again = JsonSchema::parse(&text, &[]).unwrap();
             prop_assert_eq!(again.canonical(true), schema.canonical(true));
             prop_assert_eq!(again.can_read(&schema, STRICT), []);
         }

@@ -55,10 +55,10 @@ fn the_size_of_a_schema_is_limited() {
         assert_says(&refusal(&json!({"$id": "a".repeat(2000)})), "shorten its $id");
 
         let text = |depth| format!("{}true{}", r#"{"items":"#.repeat(depth), "}".repeat(depth));
-        let deepest = Schema::parse(&text(SCHEMA_DEPTH_MAX), &[]).unwrap();
+        let deepest = JsonSchema::parse(&text(SCHEMA_DEPTH_MAX), &[]).unwrap();
         assert_eq!(deepest.stored_text(true), text(SCHEMA_DEPTH_MAX));
         assert!(deepest.readable_text().len() < 5000);
-        let too_deep = Schema::parse(&text(SCHEMA_DEPTH_MAX + 1), &[]).err().unwrap();
+        let too_deep = JsonSchema::parse(&text(SCHEMA_DEPTH_MAX + 1), &[]).err().unwrap();
         assert_says(&too_deep.0, "nested more than 127 levels");
     });
 }

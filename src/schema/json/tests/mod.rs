@@ -1,4 +1,4 @@
-//! Tests of JSON Schema, through the methods of `Schema`.
+//! Tests of JSON Schema, through the methods of `JsonSchema`.
 
 mod checking;
 mod comparing;
@@ -8,7 +8,7 @@ mod parsing;
 
 use serde_json::Value;
 
-use super::Schema;
+use super::JsonSchema;
 use crate::terms::Policy;
 
 const DRAFT_4: &str = "http://json-schema.org/draft-04/schema#";
@@ -21,21 +21,21 @@ const STRICT: Policy = Policy { is_lenient: false };
 const LENIENT: Policy = Policy { is_lenient: true };
 
 #[track_caller]
-fn parse(schema: &Value) -> Schema {
-    Schema::parse(&schema.to_string(), &[]).expect("the schema is valid")
+fn parse(schema: &Value) -> JsonSchema {
+    JsonSchema::parse(&schema.to_string(), &[]).expect("the schema is valid")
 }
 
 #[track_caller]
 fn refusal(schema: &Value) -> String {
-    Schema::parse(&schema.to_string(), &[]).err().expect("the schema is refused").0
+    JsonSchema::parse(&schema.to_string(), &[]).err().expect("the schema is refused").0
 }
 
-fn fits(schema: &Schema, value: &Value) -> bool {
+fn fits(schema: &JsonSchema, value: &Value) -> bool {
     schema.check(value.to_string().as_bytes()).is_ok()
 }
 
 #[track_caller]
-fn mismatch(schema: &Schema, value: &Value) -> String {
+fn mismatch(schema: &JsonSchema, value: &Value) -> String {
     schema.check(value.to_string().as_bytes()).expect_err("the value is refused").to_string()
 }
 

@@ -5,17 +5,17 @@ use serde_json::json;
 use super::*;
 use crate::terms::Referenced;
 
-fn with_references(schema: Value, references: &[(&str, Value)]) -> Schema {
+fn with_references(schema: Value, references: &[(&str, Value)]) -> JsonSchema {
     let texts: Vec<_> = references.iter().map(|(name, text)| (*name, text.to_string())).collect();
     let references: Vec<_> = texts.iter().map(|(name, text)| Referenced { name, text }).collect();
-    Schema::parse(&schema.to_string(), &references).expect("the schema is valid")
+    JsonSchema::parse(&schema.to_string(), &references).expect("the schema is valid")
 }
 
 #[test]
 fn the_text_keeps_digits_and_the_order_of_keys() {
     let text = r#" { "title": "\u00e9\/ \"", "maximum": 1.10, "default": {"b": 1E3, "a": []},
         "const": 123456789012345678901234567890 } "#;
-    let schema = Schema::parse(text, &[]).unwrap();
+    let schema = JsonSchema::parse(text, &[]).unwrap();
     let (title, large) = (r#""title":"é/ \"""#, r#""const":123456789012345678901234567890"#);
     let stored = format!(r#"{{{title},"maximum":1.10,"default":{{"b":1E3,"a":[]}},{large}}}"#);
     let sorted = format!(r#"{{{large},"default":{{"a":[],"b":1E3}},"maximum":1.10,{title}}}"#);
@@ -53,7 +53,7 @@ fn a_mistake_is_named_with_its_place() {
     ] {
         assert_says(&refusal(&schema), words);
     }
-    assert_says(&Schema::parse("{} x", &[]).err().unwrap().0, "line 1 column 4");
+    assert_says(&JsonSchema::parse("{} x", &[]).err().unwrap().0, "line 1 column 4");
 }
 
 #[test]

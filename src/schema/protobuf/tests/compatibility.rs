@@ -2,12 +2,12 @@
 
 use super::{ANNOTATED, LEGACY, ORDER, proto3, schema, with_references};
 use crate::limits::DIFFERENCES_MAX;
-use crate::protobuf::Schema;
+use crate::protobuf::ProtobufSchema;
 use crate::terms::Policy;
 
 const OTHERS: &str = "message B {} message C {} enum E { E0 = 0; } enum F { F0 = 0; }";
 
-fn rules(reader: &Schema, writer: &Schema) -> String {
+fn rules(reader: &ProtobufSchema, writer: &ProtobufSchema) -> String {
     let found = reader.can_read(writer, Policy::default());
     Vec::from_iter(found.iter().map(|difference| difference.rule)).join(" ")
 }

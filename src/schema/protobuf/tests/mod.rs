@@ -12,7 +12,7 @@ use proptest::prelude::ProptestConfig;
 use proptest::test_runner::RngSeed;
 use prost::Message;
 
-use super::Schema;
+use super::ProtobufSchema;
 use super::descriptor::File;
 use crate::terms::Referenced;
 
@@ -20,18 +20,18 @@ const ORDER: &str = include_str!("../../../../tests/schemas/protobuf/shapes/orde
 const LEGACY: &str = include_str!("../../../../tests/schemas/protobuf/shapes/legacy.proto");
 const ANNOTATED: &str = include_str!("../../../../tests/schemas/protobuf/shapes/annotated.proto");
 
-fn schema(text: &str) -> Schema {
+fn schema(text: &str) -> ProtobufSchema {
     with_references(text, &[]).unwrap_or_else(|why| panic!("{why}\n{text}"))
 }
 
-fn proto3(text: &str) -> Schema {
+fn proto3(text: &str) -> ProtobufSchema {
     schema(&format!("syntax = 'proto3'; {text}"))
 }
 
 /// Parses a schema with references, each of which is a name and a text.
-fn with_references(text: &str, references: &[(&str, &str)]) -> Result<Schema, String> {
+fn with_references(text: &str, references: &[(&str, &str)]) -> Result<ProtobufSchema, String> {
     let references = references.iter().map(|&(name, text)| Referenced { name, text });
-    Schema::parse(text, &Vec::from_iter(references)).map_err(|why| why.0)
+    ProtobufSchema::parse(text, &Vec::from_iter(references)).map_err(|why| why.0)
 }
 
 #[track_caller]

@@ -5,13 +5,13 @@ use std::sync::LazyLock;
 use proptest::prelude::*;
 
 use super::{LEGACY, ORDER, proto3, schema, seeded};
-use crate::protobuf::Schema;
+use crate::protobuf::ProtobufSchema;
 
-static SHOP: LazyLock<Schema> = LazyLock::new(|| schema(ORDER));
-static EVENTS: LazyLock<Schema> = LazyLock::new(|| schema(LEGACY));
+static SHOP: LazyLock<ProtobufSchema> = LazyLock::new(|| schema(ORDER));
+static EVENTS: LazyLock<ProtobufSchema> = LazyLock::new(|| schema(LEGACY));
 
 /// JSON in the spelling of `to_json`, with its schema and its message.
-static SAMPLES: [(&LazyLock<Schema>, &str, &str); 5] = [
+static SAMPLES: [(&LazyLock<ProtobufSchema>, &str, &str); 5] = [
     (
         &SHOP,
         "Order",
@@ -51,7 +51,7 @@ static SAMPLES: [(&LazyLock<Schema>, &str, &str); 5] = [
     ),
 ];
 
-fn json_of(schema: &Schema, content: &[u8]) -> String {
+fn json_of(schema: &ProtobufSchema, content: &[u8]) -> String {
     String::from_utf8(schema.to_json(content).unwrap()).unwrap()
 }
 
@@ -116,7 +116,7 @@ fn indexes_name_a_message() {
 #[test]
 fn a_bad_record_is_refused_with_its_field() {
     // The group of an extension comes before `Event`, which thus has the index 2.
-    let cases: [(&Schema, &[u8], &str); 13] = [
+    let cases: [(&ProtobufSchema, &[u8], &str); 13] = [
         (&SHOP, b"\0\x68\x01", "shop.v1.Order has no field with the number 13"),
         (&SHOP, b"\0\x1a\0\x1a\x04\x1a\x02\x20\x01", "field items[1].price: google.type.Money has"),
         (&SHOP, b"\0\x0a\0", "field order_id: its type is int64, but the record has a string"),

@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_testkit::requests::{
     fetch_from, leader_epochs, list_offsets_at, metadata, produce, with_ids,
@@ -34,7 +34,7 @@ fn end_of(cluster: &mut Cluster, epoch: i32) -> i64 {
 }
 
 fn send(cluster: &mut Cluster, epoch: i16, base_sequence: i32) -> Result<i64, ErrorCode> {
-    put_as(cluster, T, "record", Producer { id: 7, epoch, base_sequence })
+    put_as(cluster, T, "record", BatchProducer { id: 7, epoch, base_sequence })
 }
 
 #[test]

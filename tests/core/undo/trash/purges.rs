@@ -3,9 +3,9 @@
 use kafka_protocol::messages::DeleteTopicsRequest;
 
 use hutong_core::shard::input::DiskSpace;
-use hutong_core::shard::peers::wire::admin_call::Change;
+use hutong_core::shard::peers::wire::admin_call::LayoutChange;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::trash_fields::{Deletion, Fate};
+use hutong_protocol::kafka::trash_fields::{Deletion, TopicFate};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::admin::{On, raise_to, set};
@@ -18,19 +18,19 @@ use super::{
     try_restore,
 };
 
-const DISABLED: Result<Option<Fate>, ErrorCode> = Err(ErrorCode::TOPIC_DELETION_DISABLED);
+const DISABLED: Result<Option<TopicFate>, ErrorCode> = Err(ErrorCode::TOPIC_DELETION_DISABLED);
 const NONE: [&str; 0] = [];
 const HOLD: &str = "hutong.retention.hold";
 
 fn fate_of(
     cluster: &mut Cluster,
     request: &DeleteTopicsRequest,
-) -> Result<Option<Fate>, ErrorCode> {
+) -> Result<Option<TopicFate>, ErrorCode> {
     let answer = cluster.call(0, 6, request).responses.remove(0);
-    hutong_testkit::unless(answer.error_code, Fate::of(&answer))
+    hutong_testkit::unless(answer.error_code, TopicFate::of(&answer))
 }
 
-fn fate(cluster: &mut Cluster, name: &str, how: Deletion) -> Result<Option<Fate>, ErrorCode> {
+fn fate(cluster: &mut Cluster, name: &str, how: Deletion) -> Result<Option<TopicFate>, ErrorCode> {
     fate_of(cluster, &how.tag(delete_topics(6, &[name])))
 }
 
@@ -45,12 +45,15 @@ fn a_purge_and_a_final_deletion_leave_nothing() {
     let [kept, _, _] = ["kept", "final", "plain"].map(|name| create(cluster, name, &[]));
     create(cluster, "none", &[(TRASH_MS, "0")]);
     assert_eq!(fate_of(cluster, &purge_request(kept)), Err(ErrorCode::UNKNOWN_TOPIC_ID));
-    assert_eq!(fate(cluster, "kept", Deletion::Usual), Ok(Some(Fate::Kept { ms: 86_400_000 })));
-    assert_eq!(fate(cluster, "final", Deletion::Final), Ok(Some(Fate::Gone)));
-    assert_eq!(fate(cluster, "none", Deletion::Usual), Ok(Some(Fate::Gone)));
+    assert_eq!(
+        fate(cluster, "kept", Deletion::Usual),
+        Ok(Some(TopicFate::Kept { ms: 86_400_000 }))
+    );
+    assert_eq!(fate(cluster, "final", Deletion::Final), Ok(Some(TopicFate::Gone)));
+    assert_eq!(fate(cluster, "none", Deletion::Usual), Ok(Some(TopicFate::Gone)));
     assert_eq!(fate_of(cluster, &delete_topics(6, &["plain"])), Ok(None));
     assert_eq!(in_trash(cluster), ["kept", "plain"]);
-    assert_eq!(fate_of(cluster, &purge_request(kept)), Ok(Some(Fate::Gone)));
+    assert_eq!(fate_of(cluster, &purge_request(kept)), Ok(Some(TopicFate::Gone)));
     assert_eq!(try_restore(cluster, kept, "kept", None), ErrorCode::UNKNOWN_TOPIC_ID);
     assert_eq!([0, 1, 2].map(|node| partitions_on(cluster, node)), [1; 3]);
 }
@@ -203,16 +206,17 @@ fn producers_of_other_topics_see_no_error_when_the_trash_fills_the_disk() {
 #[test]
 fn the_removal_of_a_dead_node_names_the_purge_if_only_the_trash_holds_it_back() {
     let cluster = &mut Cluster::start(3);
-    cluster.change(0, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");
+    cluster.change(0, LayoutChange::AddGroups { count: 3, copies: 1 }).expect("they are added");
     assert_eq!(cluster.call(0, 7, &create_topic("single", 3, 1, &[])).topics[0].error_code, 0);
     cluster.run_ms(2000);
     cluster.stop(2);
     cluster.run_ms(1500);
     let id = delete(cluster, "single");
-    let remove = |cluster: &mut Cluster| cluster.change(0, Change::Remove { node: NodeId(2) });
+    let remove =
+        |cluster: &mut Cluster| cluster.change(0, LayoutChange::Remove { node: NodeId(2) });
     let refused = remove(cluster).unwrap_err();
     assert!(refused.contains("in the trash (single), so run 'hutong topic purge'"), "{refused}");
-    assert_eq!(fate_of(cluster, &purge_request(id)), Ok(Some(Fate::Gone)));
+    assert_eq!(fate_of(cluster, &purge_request(id)), Ok(Some(TopicFate::Gone)));
     assert_eq!(remove(cluster), Ok(()));
 }
 
@@ -253,7 +257,7 @@ fn below_level_6_a_deletion_is_final_and_the_settings_name_the_upgrade() {
     let mut node = Node::plain_at(FeatureLevel::FLOOR).with_topic("old").with_topic("new");
     let cluster = &mut node.cluster;
     assert!(!listed(cluster, 0).is_on);
-    assert_eq!(fate(cluster, "old", Deletion::Usual), Ok(Some(Fate::NoTrash)));
+    assert_eq!(fate(cluster, "old", Deletion::Usual), Ok(Some(TopicFate::NoTrash)));
     for on in [On::Cluster, On::Topic("new")] {
         let answer = cluster.call(0, 1, &set(on, DELETE_ENABLE, "false")).responses.remove(0);
         assert!(answer.error_message.unwrap().contains("'hutong cluster upgrade'"));

@@ -46,13 +46,13 @@ fn first_value(batch: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hutong_protocol::kafka::record_batch::{Producer, build_batch, crc_matches};
+    use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch, crc_matches};
 
     #[test]
     fn a_stamp_is_read_back_and_leaves_the_batch_whole() {
         for (key, bytes) in [(None, 16), (Some(&b"key-7"[..]), 100), (Some(&[7; 300][..]), 5000)] {
             let value = vec![3; bytes];
-            let mut batch = build_batch(&[(key, &value), (None, b"x")], 5, Producer::NONE);
+            let mut batch = build_batch(&[(key, &value), (None, b"x")], 5, BatchProducer::NONE);
             stamp(&mut batch, 77, 123_456_789);
             assert!(crc_matches(&batch));
             assert_eq!(read_stamp(&batch, 77), Some(123_456_789));
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn records_of_others_have_none() {
-        let short = build_batch(&[(None, b"short")], 5, Producer::NONE);
+        let short = build_batch(&[(None, b"short")], 5, BatchProducer::NONE);
         assert_eq!(read_stamp(&short, 0), None);
         for end in 0..short.len() {
             assert_eq!(read_stamp(&short[..end], 0), None);

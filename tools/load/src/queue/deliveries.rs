@@ -20,10 +20,10 @@ use crate::topic::Topic;
 use hutong_client::cluster::topic as topic_name;
 use hutong_client::connection::{Connection, check};
 use hutong_client::login::LoginArgs;
-use hutong_client::records::leaders::Leaders;
+use hutong_client::records::leaders::PartitionLeaders;
 use hutong_client::records::{FetchOptions, fetch};
 use hutong_protocol::kafka::queue_headers::DELIVER_AT;
-use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, NewRecord, build_full_batch};
 use hutong_protocol::kafka::share::Verdict;
 
 #[derive(Args, Debug)]
@@ -119,7 +119,7 @@ fn measure(
 
 fn leader(topic: &Topic) -> Result<Connection> {
     let mut cluster = topic.reach()?;
-    let leader = Leaders::ask(&mut cluster, &topic.name, false)?.of(0)?;
+    let leader = PartitionLeaders::ask(&mut cluster, &topic.name, false)?.of(0)?;
     cluster.dialer(leader)?.open()
 }
 
@@ -134,7 +134,7 @@ fn send(
     let due_ms = delay.map(|delay| (sent_at + delay).as_millis() as u64);
     let headers = Vec::from_iter(due_ms.map(|ms| (DELIVER_AT.into(), Some(ms.to_string().into()))));
     let records = [(record, &headers[..])].into_iter();
-    let batch = build_full_batch(records, sent_at.as_millis() as i64, Producer::NONE, 0)?;
+    let batch = build_full_batch(records, sent_at.as_millis() as i64, BatchProducer::NONE, 0)?;
     let partition = PartitionProduceData::default().with_records(Some(batch.into()));
     let data = topic.clone();
     let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000);

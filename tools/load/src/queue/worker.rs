@@ -7,9 +7,9 @@ use anyhow::{Context, Result};
 
 use crate::topic::{RETRY_PAUSE, Topic};
 use hutong_client::cluster::Cluster;
-use hutong_client::queue::member::Member;
-use hutong_client::queue::session::Session;
-use hutong_client::records::leaders::Leaders;
+use hutong_client::queue::member::QueueConsumer;
+use hutong_client::queue::session::ShareSession;
+use hutong_client::records::leaders::PartitionLeaders;
 use hutong_client::records::retry::is_final;
 use hutong_protocol::kafka::share::Verdict;
 
@@ -49,7 +49,7 @@ impl Work<'_> {
     /// # Errors
     /// A refusal that won't pass.
     pub fn run(&self, number: usize, joined: impl FnOnce()) -> Result<()> {
-        let (mut member, mut cluster) = (Member::new(self.group, &self.topic.name), None);
+        let (mut member, mut cluster) = (QueueConsumer::new(self.group, &self.topic.name), None);
         if let (Ok(member), Ok(mut reached)) = (&mut member, self.topic.reach()) {
             let until = Instant::now() + JOIN_TIMEOUT;
             while member.assigned.1.is_empty()
@@ -75,12 +75,18 @@ impl Work<'_> {
     }
 
     /// Consumes one partition for a while.
-    fn visit(&self, cluster: &mut Cluster, member: &mut Member<'_>, turn: usize) -> Result<()> {
+    fn visit(
+        &self,
+        cluster: &mut Cluster,
+        member: &mut QueueConsumer<'_>,
+        turn: usize,
+    ) -> Result<()> {
         member.keep_up(cluster)?;
         let (id, own) = member.assigned.clone();
         let partition = *own.get(turn % own.len().max(1)).context("no partition is assigned")?;
-        let leader = Leaders::ask(cluster, &self.topic.name, false)?.of(partition)?;
-        let mut session = Session::new(cluster.dialer(leader)?.open()?, member.group, &member.id);
+        let leader = PartitionLeaders::ask(cluster, &self.topic.name, false)?.of(partition)?;
+        let mut session =
+            ShareSession::new(cluster.dialer(leader)?.open()?, member.group, &member.id);
         let size = (self.fetch_records, FETCH_BYTES);
         // As Java's consumer does, a worker sends its verdicts with the next fetch.
         let (mut held, mut verdicts) = (None, Vec::new());

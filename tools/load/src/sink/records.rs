@@ -11,7 +11,7 @@ use hutong_core::shard::output::ResponseSlice;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};
 use hutong_protocol::kafka::header::RequestHeader;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 
 /// The approximate size of the batch. Brokers send as much to a consumer that lags behind.
 const BATCH_BYTES: usize = 512 << 10;
@@ -36,7 +36,7 @@ impl Records {
         let batch_records = (BATCH_BYTES / (record_bytes + 12)).clamp(1, count.max(1) as usize);
         let mut values = vec![0; record_bytes];
         fastrand::Rng::with_seed(1).fill(&mut values);
-        let batch = build_batch(&vec![(None, &values[..]); batch_records], 0, Producer::NONE);
+        let batch = build_batch(&vec![(None, &values[..]); batch_records], 0, BatchProducer::NONE);
         let batch = Bytes::from(batch).slice(OFFSET_BYTES..);
         Records { count, batch_records: batch_records as i64, batch }
     }

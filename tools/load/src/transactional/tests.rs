@@ -60,7 +60,8 @@ impl Rig {
 
     /// A batch of two records.
     fn batch(&mut self, partition: u32) -> Batch {
-        let plain = build_batch(&[(None, b"a"), (None, b"b")], 0, record_batch::Producer::NONE);
+        let plain =
+            build_batch(&[(None, b"a"), (None, b"b")], 0, record_batch::BatchProducer::NONE);
         self.producer.batch(partition, plain)
     }
 

@@ -14,7 +14,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 
 use super::evidence::Told;
 use super::runs::Run;
@@ -107,7 +107,7 @@ pub struct ToSend {
     /// The sequence of its first record. The batch's ending is reported with it.
     pub first: u64,
     pub count: u32,
-    pub producer: Producer,
+    pub producer: BatchProducer,
 }
 
 impl Outbox {
@@ -171,8 +171,8 @@ impl Outbox {
             self.told.resent.insert(records);
         }
         let producer = match producer_id {
-            Some(id) => Producer { id, epoch, base_sequence: batch.number },
-            None => Producer::NONE,
+            Some(id) => BatchProducer { id, epoch, base_sequence: batch.number },
+            None => BatchProducer::NONE,
         };
         Some(ToSend { first: batch.first, count: batch.count, producer })
     }

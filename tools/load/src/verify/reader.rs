@@ -293,13 +293,15 @@ mod tests {
     use super::super::evidence::Write;
     use super::super::record::{Stamp, batch};
     use super::*;
-    use hutong_protocol::kafka::record_batch::{Producer, build_batch, set_base_offset_and_epoch};
+    use hutong_protocol::kafka::record_batch::{
+        BatchProducer, build_batch, set_base_offset_and_epoch,
+    };
 
     const RUN: u64 = 5;
 
     fn records(sequence: u64, count: u32, offset: i64, run: u64) -> Vec<u8> {
         let first = Stamp { run, producer: 1, partition: 2, sequence };
-        let mut batch = batch(first, count, 50, 0, Producer::NONE);
+        let mut batch = batch(first, count, 50, 0, BatchProducer::NONE);
         set_base_offset_and_epoch(&mut batch, offset, 0);
         batch
     }
@@ -315,7 +317,7 @@ mod tests {
 
     /// A transactional batch of one record. With a `marker`, it is a control batch of that type.
     fn of_producer(id: i64, offset: i64, marker: Option<u8>) -> Vec<u8> {
-        let producer = Producer { id, epoch: 0, base_sequence: 0 };
+        let producer = BatchProducer { id, epoch: 0, base_sequence: 0 };
         let first = Stamp { run: RUN, producer: 1, partition: 2, sequence: offset as u64 };
         let mut batch = match marker {
             Some(kind) => build_batch(&[(Some(&[0, 0, 0, kind]), &[0; 6])], 0, producer),

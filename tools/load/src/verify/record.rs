@@ -7,7 +7,7 @@
 //! ```
 
 use hutong_protocol::kafka::crc::crc32c;
-use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, BatchProducer, build_batch};
 
 const MAGIC: &[u8; 4] = b"htv1";
 /// The size of a record without filling.
@@ -73,12 +73,24 @@ impl Stamp {
 }
 
 /// A batch of `count` records. `first` is the first of them.
-pub fn batch(first: Stamp, count: u32, bytes: usize, now_ms: i64, producer: Producer) -> Vec<u8> {
+pub fn batch(
+    first: Stamp,
+    count: u32,
+    bytes: usize,
+    now_ms: i64,
+    producer: BatchProducer,
+) -> Vec<u8> {
     build(first, count, bytes, now_ms, producer, false)
 }
 
 /// The same with 256 keys. A record's key is the first byte of its CRC.
-pub fn keyed_batch(first: Stamp, count: u32, bytes: usize, now_ms: i64, by: Producer) -> Vec<u8> {
+pub fn keyed_batch(
+    first: Stamp,
+    count: u32,
+    bytes: usize,
+    now_ms: i64,
+    by: BatchProducer,
+) -> Vec<u8> {
     build(first, count, bytes, now_ms, by, true)
 }
 
@@ -87,7 +99,7 @@ fn build(
     count: u32,
     bytes: usize,
     now_ms: i64,
-    producer: Producer,
+    producer: BatchProducer,
     has_keys: bool,
 ) -> Vec<u8> {
     let stamp = |skip| Stamp { sequence: first.sequence + skip, ..first };
@@ -150,7 +162,7 @@ mod tests {
     #[test]
     fn a_batch_reads_as_it_was_written() {
         for bytes in [RECORD_BYTES_MIN, 100, 5000] {
-            let batch = batch(FIRST, 300, bytes, 0, Producer::NONE);
+            let batch = batch(FIRST, 300, bytes, 0, BatchProducer::NONE);
             assert!(crc_matches(&batch));
             let read: Vec<_> = values(&batch, 99, 7).collect();
             let expected: Vec<_> = (0..300)

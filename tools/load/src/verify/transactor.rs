@@ -100,7 +100,8 @@ impl Transactor {
                 self.due += Duration::from_secs_f64((f64::from(count) / rate).min(1e9));
             }
             let first = Stamp { run, producer: number, partition, sequence };
-            let plain = batch(first, count, record_bytes, now_ms(), record_batch::Producer::NONE);
+            let plain =
+                batch(first, count, record_bytes, now_ms(), record_batch::BatchProducer::NONE);
             producer.batch(partition, plain)
         });
         Call::Send(batches.collect())

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use Kind::{Answer, Request};
+use FrameKind::{Answer, Request};
 use clap::ValueEnum;
 
 use hutong_meet::dialogue::{
@@ -16,7 +16,7 @@ use hutong_meet::executor::Executor;
 use hutong_meet::hello::{Plan, encode_answer};
 use hutong_meet::lane::{self, Account, Manner, MeetError};
 use hutong_meet::zhang::SPEAK_BYTES;
-use hutong_protocol::duplex::{Frames, Kind, Serial, put};
+use hutong_protocol::duplex::{FrameKind, Frames, Serial, put};
 
 /// Patient men, on each executor of this build.
 fn manners() -> impl Iterator<Item = Manner> {
@@ -93,14 +93,14 @@ struct Actor {
 }
 
 impl Actor {
-    fn say(&mut self, kind: Kind, serial: u32, words: impl AsRef<[u8]>) {
+    fn say(&mut self, kind: FrameKind, serial: u32, words: impl AsRef<[u8]>) {
         let mut out = Vec::new();
         put(&mut out, kind, Serial::new(serial), words.as_ref());
         // The other one may already have gone, as he should.
         let _ = self.stream.write_all(&out);
     }
 
-    fn hear(&mut self) -> (Kind, u32, String) {
+    fn hear(&mut self) -> (FrameKind, u32, String) {
         loop {
             let mut frames = Frames::new(&self.heard, 1000);
             if let Some(frame) = frames.cut().unwrap() {

@@ -1,7 +1,7 @@
 //! Reads the frames that nodes send to each other.
 
 use hutong_core::shard::peers::wire::Request;
-use hutong_protocol::duplex::{Frame, Frames, HEAD_BYTES, Kind};
+use hutong_protocol::duplex::{Frame, FrameKind, Frames, HEAD_BYTES};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.
@@ -16,7 +16,7 @@ pub(super) fn frames(bytes: &[u8]) -> impl Iterator<Item = Frame<'_>> {
 
 /// The request in a frame, if it is one.
 pub(super) fn request<'a>(frame: &Frame<'a>) -> Option<Request<'a>> {
-    let is_request = frame.kind == Kind::Request;
+    let is_request = frame.kind == FrameKind::Request;
     is_request.then(|| Request::decode(frame.payload).expect("a node sends requests"))
 }
 

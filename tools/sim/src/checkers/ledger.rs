@@ -31,7 +31,7 @@ pub struct Ledger {
     /// Whether a mirror may leave offsets out.
     pub has_gaps: bool,
     /// The committed journal records about objects in the bucket that weren't checked yet.
-    pub about_packs: Vec<(RaftGroupId, packs::Record)>,
+    pub about_packs: Vec<(RaftGroupId, packs::PackRecord)>,
     /// The offsets that partitions have got, and that `moves` hasn't checked yet.
     pub grown: Vec<(PartitionKey, Range<i64>)>,
     /// The first record of each transaction that was open in a copy at its adoption, and that
@@ -186,7 +186,7 @@ struct Journal {
     /// Entries that were written and aren't known to be committed, by index and checksum.
     written: BTreeMap<(u64, u32), Written>,
     applied: u64,
-    moves: moves::Store,
+    moves: moves::MoveStore,
 }
 
 #[derive(Debug)]
@@ -199,8 +199,8 @@ struct Written {
     records: Vec<(PartitionKey, Vec<Record>, usize)>,
     log_starts: Vec<(PartitionKey, i64)>,
     letters: Vec<(PartitionKey, Letter)>,
-    about_packs: Vec<packs::Record>,
-    about_moves: Vec<moves::Record>,
+    about_packs: Vec<packs::PackRecord>,
+    about_moves: Vec<moves::MoveRecord>,
 }
 
 impl Written {
@@ -223,10 +223,10 @@ impl Written {
                     }
                 }
                 RunKind::Packs => {
-                    about_packs.extend(packs::Record::decode_all(entry.data(data)).flatten())
+                    about_packs.extend(packs::PackRecord::decode_all(entry.data(data)).flatten())
                 }
                 RunKind::Moves => {
-                    about_moves.extend(moves::Record::decode_all(entry.data(data)).flatten())
+                    about_moves.extend(moves::MoveRecord::decode_all(entry.data(data)).flatten())
                 }
                 RunKind::LogStart => log_starts.push((run.partition, run.base_offset.0)),
                 _ => {}
@@ -281,7 +281,7 @@ impl Ledger {
         journal.applied = index;
         for entry in chain.into_iter().rev() {
             for record in entry.about_moves {
-                if let moves::Record::Copying(key) = record {
+                if let moves::MoveRecord::Copying(key) = record {
                     self.partitions.entry(key).or_default().adopted_until = None;
                 }
                 let Ok(Some((key, state_snapshot))) = journal.moves.apply(record) else { continue };

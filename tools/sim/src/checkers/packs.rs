@@ -24,7 +24,7 @@ use crate::machine::Replica;
 use hutong_core::dense::Block;
 use hutong_core::metadata::Move;
 use hutong_core::packs::record::decode_index;
-use hutong_core::packs::{Name, Record};
+use hutong_core::packs::{ObjectName, PackRecord};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 
@@ -35,10 +35,10 @@ const CLOCK_SLACK_MS_MAX: i64 = 100_000;
 /// The objects in the bucket, and what the journals say of them.
 #[derive(Debug, Default)]
 pub struct Packs {
-    pub objects: BTreeMap<Name, Bytes>,
+    pub objects: BTreeMap<ObjectName, Bytes>,
     /// The objects that clusters restored from a backup still need.
-    pub of_twins: BTreeSet<Name>,
-    sent: BTreeSet<Name>,
+    pub of_twins: BTreeSet<ObjectName>,
+    sent: BTreeSet<ObjectName>,
     groups: BTreeMap<RaftGroupId, BTreeMap<u32, LiveObject>>,
     ends: BTreeMap<PartitionKey, (RaftGroupId, Offset)>,
     /// The offset up to which each partition was in the bucket, by the time at which that was
@@ -52,7 +52,7 @@ pub struct Packs {
 /// A pack or an index that the committed journal still refers to. An index has no blocks.
 #[derive(Debug)]
 struct LiveObject {
-    name: Name,
+    name: ObjectName,
     written: Vec<(PartitionKey, Block)>,
     /// The blocks of this pack that a new leader would learn of, from the journal or from the index
     /// with the number `index`.
@@ -89,12 +89,12 @@ impl Packs {
     }
 
     /// Records that a node begins an upload, and fails if that name was used before.
-    pub fn sends(&mut self, name: Name) -> Result<(), String> {
+    pub fn sends(&mut self, name: ObjectName) -> Result<(), String> {
         self.sent.insert(name).then_some(()).ok_or_else(|| format!("packs: {name} is sent twice"))
     }
 
     /// Deletes an object for the garbage collector, and fails if the object is still live.
-    pub fn delete(&mut self, name: Name) -> Result<(), String> {
+    pub fn delete(&mut self, name: ObjectName) -> Result<(), String> {
         self.objects.remove(&name);
         match self.of(name.group).any(|object| object.name == name) {
             true => Err(format!("packs: {name} is collected while it counts")),
@@ -104,7 +104,7 @@ impl Packs {
     }
 
     /// The last offset of each block that only lost packs have.
-    pub fn only_in(&self, lost: &BTreeSet<Name>) -> Vec<(RaftGroupId, PartitionKey, Offset)> {
+    pub fn only_in(&self, lost: &BTreeSet<ObjectName>) -> Vec<(RaftGroupId, PartitionKey, Offset)> {
         let mut found = Vec::new();
         for &group in self.groups.keys() {
             let blocks = |is_lost| {
@@ -128,7 +128,7 @@ impl Packs {
         self.groups.get(&group).into_iter().flat_map(BTreeMap::values)
     }
 
-    fn add(&mut self, name: Name, blocks: &[(PartitionKey, Block)]) -> Result<Bytes, String> {
+    fn add(&mut self, name: ObjectName, blocks: &[(PartitionKey, Block)]) -> Result<Bytes, String> {
         let new = LiveObject { name, written: blocks.into(), listed: blocks.into(), index: None };
         if self.groups.entry(name.group).or_default().insert(name.number, new).is_some() {
             return Err(format!("the number of {name} counts twice"));
@@ -158,10 +158,10 @@ impl Checker<'_> {
         Ok(())
     }
 
-    fn follow(&mut self, group: RaftGroupId, record: &Record) -> Result<(), String> {
+    fn follow(&mut self, group: RaftGroupId, record: &PackRecord) -> Result<(), String> {
         let (packs, counts) = (&mut self.checks.packs, &mut self.report.bucket);
         match record {
-            Record::Added { name, replaces, pack, .. } => {
+            PackRecord::Added { name, replaces, pack, .. } => {
                 counts.packs += u64::from(replaces.is_none());
                 counts.repacks += u64::from(replaces.is_some());
                 packs.remove(group, replaces.as_slice());
@@ -174,7 +174,7 @@ impl Checker<'_> {
                     .iter()
                     .try_for_each(|(key, block)| self.check_packed(&object, *key, block))?;
             }
-            Record::Indexed { name, replaces, index } => {
+            PackRecord::Indexed { name, replaces, index } => {
                 counts.indexes += 1;
                 packs.remove(group, replaces.as_slice());
                 let lines = decode_index(*name, &packs.add(*name, &[])?).ok_or("it is damaged")?;
@@ -185,16 +185,16 @@ impl Checker<'_> {
                     pack.index = Some(name.number);
                 }
             }
-            Record::Dropped(numbers) => {
+            PackRecord::Dropped(numbers) => {
                 counts.dropped += numbers.len() as u64;
                 packs.remove(group, numbers);
             }
-            Record::Forgotten(keys) => {
+            PackRecord::Forgotten(keys) => {
                 for pack in packs.groups.entry(group).or_default().values_mut() {
                     pack.listed.retain(|(key, _)| !keys.contains(key));
                 }
             }
-            Record::Owner(_) | Record::Swept(_) => {}
+            PackRecord::Owner(_) | PackRecord::Swept(_) => {}
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::base::PartitionId;
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
 use hutong_core::metadata::{
-    Applied, Catalog, Command, Layout, MoveChange, PartitionPlacement, Target, TrashChange,
+    Applied, Catalog, Command, Layout, MoveChange, MoveTarget, PartitionPlacement, TrashChange,
 };
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Position;
@@ -172,7 +172,7 @@ impl Placement {
                     self.layouts.push(catalog.layout().clone());
                     if matches!(
                         command,
-                        Command::Move(MoveChange::Begin { target: Target::Brokers(_), .. })
+                        Command::Move(MoveChange::Begin { target: MoveTarget::Brokers(_), .. })
                     ) {
                         self.assigned_epochs.insert(catalog.layout().epoch);
                     }

@@ -10,7 +10,7 @@ use crate::kafka::{Batch, EARLIEST, Fetched, LATEST, RecordId, Reply, SentBatch,
 use crate::machine::Host;
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 
 /// The first auditor's number as a producer.
 const PRODUCER: u32 = 1_000_000;
@@ -64,7 +64,7 @@ impl Behaviour for Auditor {
             _ if audit.wrote.is_none() => {
                 let first = RecordId { producer: self.number, sequence: self.next_sequence };
                 self.next_sequence += 1;
-                let records = wire::batch(first, 1, 0, world.timestamp(0), Producer::NONE);
+                let records = wire::batch(first, 1, 0, world.timestamp(0), BatchProducer::NONE);
                 let sent = SentBatch { partition, first, count: 1 };
                 Produce::DURABLE.send(world, id, &[Batch { sent, records }]);
             }

@@ -9,7 +9,7 @@ use crate::clients::requests::{Fetch, Produce, change_policy, create_topic};
 use crate::kafka::shares::headers;
 use crate::kafka::{Batch, Keyed, Policies, Policy, RecordId, Reply, SentBatch, Topic};
 use crate::world::{Phase, World};
-use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, NewRecord, build_full_batch};
 
 /// How long a writer waits for its topic before it creates another one.
 const CREATION: u64 = 5 * SECOND;
@@ -114,7 +114,8 @@ impl Writer {
             let (key, value) = (has_keys.then_some(key.as_slice()), value.as_deref());
             (NewRecord { key, value, timestamp_delta_ms: random.below(3) as i64 }, &headers[..])
         });
-        let records = build_full_batch(records, timestamp, Producer::NONE, 0).expect("no codec");
+        let records =
+            build_full_batch(records, timestamp, BatchProducer::NONE, 0).expect("no codec");
         if !has_keys {
             world.checks.compaction.keyless.insert((partition, first));
         }

@@ -17,7 +17,7 @@ use hutong_protocol::kafka::compact::retain;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{CopiedRange, FROM_BYTES, MIRROR_ACKS};
 use hutong_protocol::kafka::record_batch::{
-    NewRecord, Producer, build_full_batch, build_timed_batch, set_base_offset_and_epoch,
+    BatchProducer, NewRecord, build_full_batch, build_timed_batch, set_base_offset_and_epoch,
 };
 use hutong_protocol::model::MIRROR_SOURCE;
 
@@ -77,7 +77,8 @@ fn make_up(world: &mut World) -> Result<(), String> {
             let value = random.chance(80).then_some(&value[..]);
             (NewRecord { key: Some(key), value, timestamp_delta_ms: 0 }, &headers[..])
         });
-        let mut whole = build_full_batch(records, timestamp, Producer::NONE, 0).expect("no codec");
+        let mut whole =
+            build_full_batch(records, timestamp, BatchProducer::NONE, 0).expect("no codec");
         let mut batch = Vec::new();
         next += random.pick(&[0, 0, 1, 20]);
         set_base_offset_and_epoch(&mut whole, next, 40);
@@ -122,7 +123,7 @@ impl Behaviour for Owner {
             let request = alter(TOPIC, &name, &[(MIRROR_SOURCE, ""), ("retention.ms", "-1")]);
             world.ask(id, 1, What::Promote, None, &request);
         } else if world.random.chance(20) {
-            let producer = Producer { id: world.now as i64, epoch: 0, base_sequence: 0 };
+            let producer = BatchProducer { id: world.now as i64, epoch: 0, base_sequence: 0 };
             // A share group that filters expects a header with each even key.
             let record =
                 NewRecord { key: Some(&[1; 4]), value: Some(b"own"), timestamp_delta_ms: 0 };

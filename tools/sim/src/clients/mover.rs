@@ -13,7 +13,7 @@ use crate::clients::requests::{TOPIC, alter};
 use crate::kafka::{What, text};
 use crate::world::World;
 use hutong_core::metadata::Catalog;
-use hutong_protocol::kafka::move_fields::Goal;
+use hutong_protocol::kafka::move_fields::MoveGoal;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, broker_id};
 
 /// How long the client waits for a response, in nanoseconds.
@@ -75,7 +75,7 @@ fn choose(
         let asked = ReassignablePartition::default().with_partition_index(number);
         asked.with_replicas(Some(brokers.collect()))
     } else {
-        Goal::Planned(random.pick(&others)).for_partition(number)
+        MoveGoal::Planned(random.pick(&others)).for_partition(number)
     };
     Some((topic.name.to_string(), asked))
 }

@@ -8,8 +8,8 @@ use crate::machine::access::FIRST_LISTENER;
 use crate::world::World;
 use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::peers::wire::Request;
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
-use hutong_protocol::duplex::{Kind, Serial, put};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
+use hutong_protocol::duplex::{FrameKind, Serial, put};
 use hutong_protocol::security::names::TlsPeer;
 
 /// How long it waits for a response.
@@ -52,7 +52,7 @@ impl Behaviour for Operator {
         };
         let Some(id) = link.connection else { return again };
         self.waiting_since = Some(world.now);
-        if let AdminCall::Change(Change::Add { node, .. }) = &call {
+        if let AdminCall::Change(LayoutChange::Add { node, .. }) = &call {
             world.prepare(node.0 as usize);
         }
         world.trace.event(world.now, &[21, id], || format!("{place:?} is asked for {call:?}"));
@@ -92,6 +92,6 @@ impl Behaviour for Operator {
 /// Sends the request with this number on a connection.
 fn ask(world: &mut World, connection: u64, serial: u32, what: What, payload: &[u8]) {
     let mut frame = Vec::new();
-    put(&mut frame, Kind::Request, Serial::new(serial), payload);
+    put(&mut frame, FrameKind::Request, Serial::new(serial), payload);
     world.ask_frame(connection, FIRST_ANSWER + serial as i32, 0, what, None, frame.into());
 }

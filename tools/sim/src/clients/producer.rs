@@ -148,9 +148,9 @@ impl Producer {
             self.next_sequence += u64::from(count);
             let who = match self.producer_id {
                 Some(id) if self.idempotent => {
-                    record_batch::Producer { id, epoch: 0, base_sequence: self.next_base }
+                    record_batch::BatchProducer { id, epoch: 0, base_sequence: self.next_base }
                 }
-                _ => record_batch::Producer::NONE,
+                _ => record_batch::BatchProducer::NONE,
             };
             self.next_base += count as i32;
             let records = wire::batch(first, count, filler, timestamp, who);

@@ -9,7 +9,7 @@ use crate::world::World;
 use hutong_core::journal::format::checksum;
 use hutong_core::metadata::Compaction;
 use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, RegistryTopic};
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
 
@@ -56,7 +56,7 @@ impl Registrar {
                 let bytes = world.random.next().to_be_bytes().repeat(world.random.pick(&[1, 500]));
                 value = Some(checksum(&bytes));
                 world.checks.schemas.decided.insert(checksum(&bytes), self.next);
-                let batch = build_batch(&[(Some(&key), &bytes)], 0, Producer::NONE).into();
+                let batch = build_batch(&[(Some(&key), &bytes)], 0, BatchProducer::NONE).into();
                 LogRequest::Append { topic: topic.id, end: self.next, batch }
             }
         };

@@ -28,7 +28,7 @@ use crate::kafka::{
     Batch, FetchSession, LastRead, Policy, RecordId, SentBatch, Topic, What, text, wire,
 };
 use crate::world::World;
-use hutong_protocol::kafka::record_batch::{BatchHeader, Producer};
+use hutong_protocol::kafka::record_batch::{BatchHeader, BatchProducer};
 use hutong_protocol::kafka::trash_fields::{Deletion, Restore};
 
 /// Kafka's resource types, in ACLs and settings.
@@ -90,7 +90,7 @@ pub fn ask_producer_id(world: &mut World, connection: u64) {
 /// A batch of one record, which may overtake the earlier ones of its producer.
 pub fn lone_record(world: &mut World, partition: PartitionId, first: RecordId) -> Batch {
     world.checks.order.reconnected(first.producer, first.sequence);
-    let records = wire::batch(first, 1, 0, world.timestamp(0), Producer::NONE);
+    let records = wire::batch(first, 1, 0, world.timestamp(0), BatchProducer::NONE);
     Batch { sent: SentBatch { partition, first, count: 1 }, records }
 }
 

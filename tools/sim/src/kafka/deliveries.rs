@@ -1,7 +1,7 @@
 //! What the producers of `clients/application` send, and what they are answered.
 
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 
 /// One attempt to deliver a batch.
 #[derive(Clone, Copy, Debug)]
@@ -10,7 +10,7 @@ pub struct Attempt {
     /// The number that the checks have for the batch.
     pub batch: usize,
     /// The producer id, the epoch and the first sequence number of the batch.
-    pub numbers: Producer,
+    pub numbers: BatchProducer,
     pub is_retry: bool,
     /// Whether the producer holds no earlier batch for the partition.
     pub is_oldest: bool,

@@ -10,7 +10,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, Str
 use crate::base::{PartitionId, name};
 use crate::kafka::shares::DUE;
 use hutong_core::journal::format::checksum;
-use hutong_protocol::kafka::record_batch::{self, BatchHeader, Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{self, BatchHeader, BatchProducer, build_batch};
 
 /// Where a batch has its attributes. Its checksum is in front of them.
 const ATTRIBUTES_AT: usize = 21;
@@ -108,7 +108,7 @@ pub struct Record {
     /// The first offset of its batch. Compaction may have removed the record there.
     pub batch_offset: i64,
     /// The producer and the leader epoch of its batch.
-    pub producer: Producer,
+    pub producer: BatchProducer,
     leader_epoch: i32,
 }
 
@@ -176,7 +176,7 @@ pub fn batch(
     count: u32,
     filler: usize,
     timestamp: i64,
-    producer: Producer,
+    producer: BatchProducer,
 ) -> Bytes {
     let values: Vec<Vec<u8>> = (0..u64::from(count))
         .map(|index| {
@@ -306,7 +306,7 @@ fn next_stored(rest: &mut &[u8], header: &BatchHeader) -> Option<Record> {
         has_append_time: header.append_time(),
         role,
         batch_offset: header.base_offset,
-        producer: Producer { id, epoch, base_sequence },
+        producer: BatchProducer { id, epoch, base_sequence },
         leader_epoch: header.leader_epoch,
     })
 }

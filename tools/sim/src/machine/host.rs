@@ -7,7 +7,7 @@ use crate::base::{MS, PartitionId, Plan, SECOND};
 use crate::disk::Disk;
 use crate::disk::dense::Name;
 use crate::machine::node::{Node, Running, node_ids};
-use hutong_core::dense::{Job, Report};
+use hutong_core::dense::{DenseJob, Report};
 use hutong_core::metadata::PartitionPlacement;
 use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, TopicId, WriteId};
@@ -250,7 +250,7 @@ pub fn replicas(hosts: &[Host]) -> impl Iterator<Item = (usize, &Replica)> {
 /// Work on dense files that a shard waits for.
 #[derive(Debug)]
 pub enum Work {
-    Job(Box<Job>),
+    Job(Box<DenseJob>),
     /// The job is over, and its shard doesn't know yet.
     Report(Box<Report>),
     Read {

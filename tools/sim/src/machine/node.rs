@@ -7,7 +7,7 @@ use crate::base::Plan;
 use crate::disk::Disk;
 use crate::machine::access;
 use hutong_core::journal::source::GroupFiles;
-use hutong_core::metadata::layout::growth::Room;
+use hutong_core::metadata::layout::growth::JournalRoom;
 use hutong_core::metadata::placement::replicas;
 use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::input::Input;
@@ -116,10 +116,11 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         shards,
         groups: plan.groups,
         room: match plan.adds_groups {
-            true => {
-                Room { by_memory: (node % 3 == 2).then_some(JOURNALS_IN_MEMORY), ..Room::default() }
-            }
-            false => Room::FIXED,
+            true => JournalRoom {
+                by_memory: (node % 3 == 2).then_some(JOURNALS_IN_MEMORY),
+                ..JournalRoom::default()
+            },
+            false => JournalRoom::FIXED,
         },
         cluster_id: "simulated".into(),
         formed: node_ids(plan),

@@ -22,7 +22,7 @@ use hutong_core::shard::log::states::Stores;
 use hutong_core::shard::peers::backup_point::{BackupPoint, Indexes, Shards};
 use hutong_core::shard::peers::wire::backup::GroupPoint;
 use hutong_core::shard::restore::last_node::LastNode;
-use hutong_core::shard::restore::progress::Progress;
+use hutong_core::shard::restore::progress::KeptProgress;
 use hutong_protocol::model::ids::{FirstKey, NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 
@@ -208,7 +208,8 @@ impl Cutting<'_> {
         let (formed, groups) = (&node_ids(&world.plan), world.plan.groups);
         let formed_level = world.releases.formed;
         let node = LastNode { node: NodeId(0), formed, groups, formed_level, segment_bytes };
-        let progress = Progress { until: point.progress.clone(), has_whole_transactions: false };
+        let progress =
+            KeptProgress { until: point.progress.clone(), has_whole_transactions: false };
         let mut source = UpToPoint { hosts: &mut world.hosts, ends };
         let alone = node.of_cluster(&files, &mut source, &progress).ok()?;
         let states = alone.groups.iter().map(|restored| {

@@ -4,7 +4,7 @@ use crate::base::Lie;
 use crate::disk::dense::Name;
 use crate::world::World;
 use hutong_core::dense::jobs::{Done, Task};
-use hutong_core::dense::{Class, Directory, Job, Report};
+use hutong_core::dense::{Class, DenseJob, Directory, Report};
 use hutong_core::journal::format::SegmentHeader;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
@@ -20,7 +20,7 @@ const COUNT_AT: usize = 57;
 
 impl World {
     /// Falsifies a job before its first step.
-    pub(super) fn bend_job(&self, node: usize, job: &mut Job) {
+    pub(super) fn bend_job(&self, node: usize, job: &mut DenseJob) {
         let stops = self.lie == Lie::StopsAtDamage && self.hosts[node].has_rotten(job.group);
         match (if stops { Lie::NeverSettles } else { self.lie }, &mut job.task) {
             (Lie::LeavesRunOut, Task::Settle(task)) => {

@@ -6,7 +6,7 @@ use crate::disk::segment::BAD_SECTOR;
 use crate::machine::Work;
 use crate::world::World;
 use hutong_core::dense::jobs::{Done, Task};
-use hutong_core::dense::{Job, JobSlot, Report};
+use hutong_core::dense::{DenseJob, JobSlot, Report};
 use hutong_core::journal::buffer::Buffer;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
@@ -19,7 +19,7 @@ impl World {
     ///
     /// # Errors
     /// If it must not have that job now.
-    pub fn run_job(&mut self, place: ShardAddress, mut job: Box<Job>) -> Result<(), String> {
+    pub fn run_job(&mut self, place: ShardAddress, mut job: Box<DenseJob>) -> Result<(), String> {
         let host = &self.hosts[place.node];
         let group = job.group;
         let job_slot = job.job_slot();
@@ -145,7 +145,7 @@ impl World {
     fn step_job(
         &mut self,
         node: usize,
-        job: &mut Job,
+        job: &mut DenseJob,
         calls: u64,
     ) -> Result<Option<Report>, String> {
         let wallclock = self.clocks(node).wallclock;

@@ -13,7 +13,7 @@ use hutong_core::journal::buffer::Buffer;
 use hutong_core::journal::format::Entry;
 use hutong_core::shard::peers::wire::repair::{JournalPlace, NotHeld};
 use hutong_core::shard::repair::at_start::{
-    DamageAtStart, OtherNode, Repaired, RunningNode, Target, give_held, held,
+    DamageAtStart, OtherNode, Repaired, RepairedFile, RunningNode, give_held, held,
 };
 use hutong_core::shard::repair::questions::{gives_snapshot, leads_since};
 use hutong_core::shard::start::open::damage_at_start;
@@ -104,10 +104,10 @@ impl World {
             let mut giver = Giver { node: NodeId(other as u32), host, segment_bytes };
             let repaired = damage.repair(&mut own.disk, &mut giver, &mut |target, at, bytes| {
                 match target {
-                    Target::Segment(SegmentId(segment)) => {
+                    RepairedFile::Segment(SegmentId(segment)) => {
                         written.push((Position(segment * segment_bytes + at), bytes.to_vec()));
                     }
-                    Target::Vote => votes.push((at, bytes.to_vec())),
+                    RepairedFile::Vote => votes.push((at, bytes.to_vec())),
                 }
                 Ok(())
             });

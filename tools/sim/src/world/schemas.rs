@@ -7,7 +7,7 @@ use crate::base::{Lie, MS, ShardAddress, ShardEvent};
 use crate::kafka::wire;
 use crate::world::World;
 use hutong_core::shard::boundary::schemas::{
-    LogAnswer, LogRequest, SchemaInput, SchemaOutput, UncheckedBatch, Verdict,
+    LogAnswer, LogRequest, SchemaInput, SchemaOutput, SchemaVerdict, UncheckedBatch,
 };
 use hutong_core::shard::input::Input;
 use hutong_protocol::kafka::record_batch::BatchHeader;
@@ -59,25 +59,25 @@ impl World {
         self.input(place, Input::Schemas(Box::new(result)));
     }
 
-    fn verdict_on(&mut self, batch: &UncheckedBatch) -> Verdict {
+    fn verdict_on(&mut self, batch: &UncheckedBatch) -> SchemaVerdict {
         // An idempotent producer here sends each batch again until it is taken, so none is bad.
         let may_be_bad =
             BatchHeader::read(&batch.bytes).is_none_or(|header| header.producer_id < 0);
         let counts = &mut self.report.schemas;
         if self.phase == super::Phase::Faults && self.random.chance(3) {
             counts.undecided += 1;
-            return Verdict::Unknown;
+            return SchemaVerdict::Unknown;
         }
         if may_be_bad && self.random.chance(3) {
             counts.refused += 1;
             return match self.lie {
-                Lie::IgnoresVerdict => Verdict::Passed,
-                _ => Verdict::Mismatch { index: 0, why: "it is bad".into() },
+                Lie::IgnoresVerdict => SchemaVerdict::Passed,
+                _ => SchemaVerdict::Mismatch { index: 0, why: "it is bad".into() },
             };
         }
         counts.passed += 1;
         let records = wire::stored(&batch.bytes).unwrap_or_default();
         self.checks.schemas.passed.extend(records.iter().filter_map(|record| record.value));
-        Verdict::Passed
+        SchemaVerdict::Passed
     }
 }

@@ -7,8 +7,8 @@ use std::fmt;
 use crate::base::MS;
 use hutong_core::packs::adoption::{Backups, KeptRecords};
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
-use hutong_core::packs::claims::{Claims, Halt, LiveObjects, Objects, Reading};
-use hutong_core::packs::{Name, collector};
+use hutong_core::packs::claims::{ClaimReading, Claims, Halt, LiveObjects, Objects};
+use hutong_core::packs::{ObjectName, collector};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Chain;
 
@@ -26,7 +26,7 @@ pub struct BackupFiles {
 pub struct Shelf {
     pub claims: Vec<(ClaimName, LiveObjects)>,
     /// Garbage that a slow collector has found, and will delete at any later time.
-    pub doomed: BTreeSet<Name>,
+    pub doomed: BTreeSet<ObjectName>,
     /// The contents of each backup, by the backup's name.
     pub files: BTreeMap<String, BackupFiles>,
     /// The name of a claim that can't be read.
@@ -71,13 +71,13 @@ impl Claims for Shelf {
         Ok(self.claims.iter().map(|(name, _)| name.clone()).collect())
     }
 
-    fn try_read(&mut self, wanted: &ClaimName) -> Result<Reading, Halt> {
+    fn try_read(&mut self, wanted: &ClaimName) -> Result<ClaimReading, Halt> {
         Ok(match self.claims.iter().find(|(name, _)| name == wanted) {
-            None => Reading::Gone,
+            None => ClaimReading::Gone,
             Some(_) if self.damaged.as_ref() == Some(&wanted.text) => {
-                Reading::Unreadable(format!("{} is damaged", wanted.text))
+                ClaimReading::Unreadable(format!("{} is damaged", wanted.text))
             }
-            Some((_, held)) => Reading::Held(held.clone()),
+            Some((_, held)) => ClaimReading::Held(held.clone()),
         })
     }
 
@@ -87,7 +87,7 @@ impl Claims for Shelf {
     }
 
     fn delete(&mut self, object: &str) -> Result<(), Halt> {
-        match Name::parse(object) {
+        match ObjectName::parse(object) {
             Some(name) => _ = self.doomed.insert(name),
             None => self.claims.retain(|(name, _)| name.object() != object),
         }

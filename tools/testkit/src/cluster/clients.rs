@@ -11,7 +11,7 @@ use crate::errors::unless;
 use crate::requests::{create_topic, delete_topics, describe_quorum, fetch_from, produce_request};
 use crate::wire::{decode, frame_of};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{self, Producer};
+use hutong_protocol::kafka::record_batch::{self, BatchProducer};
 use hutong_protocol::kafka::replica_lag::ReplicaLag;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::kafka::trash_fields::Deletion;
@@ -167,7 +167,7 @@ impl Cluster {
 
     /// Produces a record.
     pub fn produce(&mut self, node: usize, topic: &str, acks: i16) -> Outcome {
-        self.produce_as(Producer::NONE, b"record", node, topic, acks)
+        self.produce_as(BatchProducer::NONE, b"record", node, topic, acks)
     }
 
     /// Produces records to the topic `t`, one after the other. They must get these offsets.
@@ -192,13 +192,13 @@ impl Cluster {
 
     /// Produces a record with this value.
     pub fn produce_value(&mut self, node: usize, topic: &str, acks: i16, value: &[u8]) -> Outcome {
-        self.produce_as(Producer::NONE, value, node, topic, acks)
+        self.produce_as(BatchProducer::NONE, value, node, topic, acks)
     }
 
     /// Produces a record with a producer id and a sequence number.
     pub fn produce_as(
         &mut self,
-        producer: Producer,
+        producer: BatchProducer,
         value: &[u8],
         node: usize,
         topic: &str,

@@ -10,7 +10,7 @@ use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::peers::wire::Request;
 use hutong_core::shard::peers::wire::repair::{self, JournalPlace, JournalQuestion, NotHeld};
 use hutong_core::shard::repair::at_start::{
-    BEHIND_ALL, OtherNode, Repaired, RunningNode, Target, give_held, held, rewrite_headers,
+    BEHIND_ALL, OtherNode, Repaired, RepairedFile, RunningNode, give_held, held, rewrite_headers,
 };
 use hutong_core::shard::restore::last_node::{Alone, GroupAlone, LastNode};
 use hutong_core::shard::start::open::damage_at_start;
@@ -116,8 +116,10 @@ impl Cluster {
         let mut source = disk.clone();
         let mut write = |target, at, bytes: &[u8]| {
             match target {
-                Target::Segment(segment) => disk.write(segment, at, bytes),
-                Target::Vote => disk.vote[at as usize..][..bytes.len()].copy_from_slice(bytes),
+                RepairedFile::Segment(segment) => disk.write(segment, at, bytes),
+                RepairedFile::Vote => {
+                    disk.vote[at as usize..][..bytes.len()].copy_from_slice(bytes)
+                }
             }
             Ok(())
         };

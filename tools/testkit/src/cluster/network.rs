@@ -10,8 +10,8 @@ use hutong_core::shard::output::ResponseSlice;
 use hutong_core::shard::peers::hello::{Hello, hello_answer};
 use hutong_core::shard::peers::kinds::RequestKind;
 use hutong_core::shard::peers::wire::Request;
-use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, Change};
-use hutong_protocol::duplex::{Frames, Kind, Serial, put};
+use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, LayoutChange};
+use hutong_protocol::duplex::{FrameKind, Frames, Serial, put};
 use hutong_protocol::kafka::frame::next_frame;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 
@@ -41,7 +41,8 @@ pub struct Socket {
 fn without_clocks(bytes: &[u8]) -> Bytes {
     let (mut frames, mut out) = (Frames::new(bytes, bytes.len()), Vec::new());
     while let Some(frame) = frames.cut().expect("a node sends valid frames") {
-        let is_clock = frame.kind == Kind::Request && frame.payload[0] == RequestKind::Clock as u8;
+        let is_clock =
+            frame.kind == FrameKind::Request && frame.payload[0] == RequestKind::Clock as u8;
         let mut payload = frame.payload.to_vec();
         if is_clock {
             payload[0] = RequestKind::Probe as u8;
@@ -54,7 +55,7 @@ fn without_clocks(bytes: &[u8]) -> Bytes {
 
 impl Cluster {
     /// Asks a node for a change of the cluster.
-    pub fn change(&mut self, node: usize, change: Change) -> Result<(), String> {
+    pub fn change(&mut self, node: usize, change: LayoutChange) -> Result<(), String> {
         self.admin_call(node, &AdminCall::Change(change))
     }
 
@@ -88,7 +89,7 @@ impl Cluster {
         milliseconds: u64,
     ) -> Option<Bytes> {
         let mut frames = Vec::new();
-        put(&mut frames, Kind::Request, serial, request);
+        put(&mut frames, FrameKind::Request, serial, request);
         self.write(connection, &frames);
         (0..milliseconds).find_map(|_| {
             self.run_ms(1);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hutong_core::metadata::layout::growth::Room;
+use hutong_core::metadata::layout::growth::JournalRoom;
 use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::wire::admin_call::AdminCall;
@@ -107,7 +107,7 @@ impl Cluster {
             shard: ShardId(0),
             shards: 1,
             groups: 1,
-            room: Room::FIXED,
+            room: JournalRoom::FIXED,
             cluster_id: "test".into(),
             formed: (0..count as u32).map(NodeId).collect(),
             nodes: (0..count).map(address).collect(),

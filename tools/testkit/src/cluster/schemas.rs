@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use hutong_core::shard::boundary::schemas::{
-    LogAnswer, LogRequest, SchemaInput, SchemaOutput, UncheckedBatch, Verdict,
+    LogAnswer, LogRequest, SchemaInput, SchemaOutput, SchemaVerdict, UncheckedBatch,
 };
 use hutong_core::shard::input::Input;
 use hutong_protocol::model::ids::RaftGroupId;
@@ -60,7 +60,11 @@ impl Cluster {
     }
 
     /// Ends a check, with this verdict for each of its batches.
-    pub fn judge(&mut self, SchemaCheck { node, number, batches }: SchemaCheck, verdict: Verdict) {
+    pub fn judge(
+        &mut self,
+        SchemaCheck { node, number, batches }: SchemaCheck,
+        verdict: SchemaVerdict,
+    ) {
         let verdicts = vec![verdict; batches.len()];
         self.tell(node, Input::Schemas(Box::new(SchemaInput::Checked { number, verdicts })));
     }

@@ -266,7 +266,8 @@ impl Producer {
     ) -> ProduceRequest {
         let data = |to: &Partition| {
             let base_sequence = self.sequences.get(to).copied().unwrap_or(0);
-            let producer = record_batch::Producer { id: self.id, epoch: self.epoch, base_sequence };
+            let producer =
+                record_batch::BatchProducer { id: self.id, epoch: self.epoch, base_sequence };
             let batch = build_timed_batch(records, cluster.clocks().wallclock.0, producer);
             let batch = with_attributes(batch, TRANSACTIONAL);
             PartitionProduceData::default().with_index(to.1).with_records(Some(batch.into()))

@@ -16,7 +16,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::task::{Ending, Outcome};
+use super::task::{Ending, JobOutcome};
 use crate::cli::limits::WORKER_WAITING_JOBS_MAX;
 pub use evidence::RecordId;
 use evidence::{Blame, Company, Evidence};
@@ -75,7 +75,7 @@ pub enum Turn {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum ProbeStage {
     /// The job may run from this time on, as soon as the circuit breaker allows it.
     Due(Instant),
     /// The job's current try began at this time.
@@ -88,9 +88,9 @@ enum Stage {
 
 /// A job that this worker has locked.
 #[derive(Debug)]
-struct Job {
+struct LockedJob {
     delivery: Delivery,
-    stage: Stage,
+    stage: ProbeStage,
     tries: u32,
     /// How many attempts of the job got no answer from the endpoint while no other job failed.
     unanswered: u32,
@@ -101,20 +101,20 @@ struct Job {
     is_alone: bool,
 }
 
-impl Job {
+impl LockedJob {
     fn is_running(&self) -> bool {
-        matches!(self.stage, Stage::Running(_))
+        matches!(self.stage, ProbeStage::Running(_))
     }
 
     fn is_due(&self, now: Instant) -> bool {
-        matches!(self.stage, Stage::Due(at) if at <= now)
+        matches!(self.stage, ProbeStage::Due(at) if at <= now)
     }
 
     fn is_aside(&self, now: Instant) -> bool {
         match self.stage {
-            Stage::Due(at) => self.steps_aside && now < at,
-            Stage::InDoubt(_) => true,
-            Stage::Running(_) | Stage::Released => false,
+            ProbeStage::Due(at) => self.steps_aside && now < at,
+            ProbeStage::InDoubt(_) => true,
+            ProbeStage::Running(_) | ProbeStage::Released => false,
         }
     }
 }
@@ -122,7 +122,7 @@ impl Job {
 /// The state of an open circuit breaker. The endpoint is taken as broken, and only one job at a
 /// time runs, to test whether it works again.
 #[derive(Debug)]
-struct Open {
+struct OpenBreaker {
     since: Instant,
     next_probe: Instant,
     /// Whether a newly fetched job should be the next to test the broken endpoint, since all
@@ -149,9 +149,9 @@ pub struct Breaker {
     lowered_at: Option<Instant>,
     /// The last record for which the endpoint answered with HTTP status 429 or 503.
     last_shed: Option<RecordId>,
-    jobs: BTreeMap<u64, Job>,
+    jobs: BTreeMap<u64, LockedJob>,
     evidence: Evidence,
-    open: Option<Open>,
+    open: Option<OpenBreaker>,
     is_port_down: bool,
     /// Since when jobs have waited for the endpoint without any success.
     waiting_since: Option<Instant>,
@@ -184,7 +184,7 @@ impl Breaker {
 
     /// How long jobs have waited for the endpoint without any success.
     pub fn outage(&self, now: Instant) -> Duration {
-        let waits = |job: &Job| job.tries > 0 && matches!(job.stage, Stage::Due(_));
+        let waits = |job: &LockedJob| job.tries > 0 && matches!(job.stage, ProbeStage::Due(_));
         let lasts = self.is_open() || self.is_port_down || self.jobs.values().any(waits);
         match self.waiting_since {
             Some(since) if lasts => now - since,
@@ -210,8 +210,9 @@ impl Breaker {
     /// Adds a newly fetched job, which is due at once.
     pub fn add(&mut self, id: u64, delivery: Delivery, now: Instant) {
         let is_alone = self.needs_to_be_alone(delivery);
-        let stage = Stage::Due(now);
-        let job = Job { delivery, stage, tries: 0, unanswered: 0, steps_aside: false, is_alone };
+        let stage = ProbeStage::Due(now);
+        let job =
+            LockedJob { delivery, stage, tries: 0, unanswered: 0, steps_aside: false, is_alone };
         self.jobs.insert(id, job);
     }
 
@@ -257,7 +258,7 @@ impl Breaker {
     /// is due. While the circuit breaker is open, a job that is only due holds up no other: it
     /// competes with them to test the endpoint next.
     fn is_reserved(&self, now: Instant) -> bool {
-        let reserves = |job: &Job| job.is_running() || (job.is_due(now) && !self.is_open());
+        let reserves = |job: &LockedJob| job.is_running() || (job.is_due(now) && !self.is_open());
         self.jobs.values().any(|job| job.is_alone && reserves(job))
     }
 
@@ -277,9 +278,11 @@ impl Breaker {
     pub fn turn(&mut self, id: u64, now: Instant) -> Turn {
         let job = &self.jobs[&id];
         match job.stage {
-            Stage::Released => return Turn::Release,
-            Stage::InDoubt(since) if self.is_doubt_over(job, since, now) => return Turn::Release,
-            Stage::Due(at) if at <= now && self.may_run(id, now) => {}
+            ProbeStage::Released => return Turn::Release,
+            ProbeStage::InDoubt(since) if self.is_doubt_over(job, since, now) => {
+                return Turn::Release;
+            }
+            ProbeStage::Due(at) if at <= now && self.may_run(id, now) => {}
             _ => return Turn::Wait,
         }
         let job = self.jobs.get_mut(&id).expect("it was just seen");
@@ -288,12 +291,12 @@ impl Breaker {
             open.next_probe = now + pause;
             open.wants_new = job.tries > 0;
         }
-        job.stage = Stage::Running(now);
+        job.stage = ProbeStage::Running(now);
         job.tries += 1;
         Turn::Run
     }
 
-    fn is_doubt_over(&self, job: &Job, since: Instant, now: Instant) -> bool {
+    fn is_doubt_over(&self, job: &LockedJob, since: Instant, now: Instant) -> bool {
         if self.evidence.has_success_after(since) {
             return true;
         }
@@ -319,19 +322,19 @@ impl Breaker {
         // running since before that failure: the running job was not affected by it.
         let failed_at = self.evidence.failed_at(job.delivery.record);
         self.jobs.values().all(|other| match other.stage {
-            Stage::Running(began) => !other.is_alone && failed_at.is_some_and(|at| began < at),
+            ProbeStage::Running(began) => !other.is_alone && failed_at.is_some_and(|at| began < at),
             _ => true,
         })
     }
 
     /// The job that may run now to test whether the broken endpoint works again: one that was never
     /// tried, or else the one that has been due for longest.
-    fn probe(&self, open: &Open, now: Instant) -> Option<u64> {
+    fn probe(&self, open: &OpenBreaker, now: Instant) -> Option<u64> {
         if now < open.next_probe {
             return None;
         }
         let due = self.jobs.iter().filter_map(|(id, job)| match job.stage {
-            Stage::Due(at) if at <= now => {
+            ProbeStage::Due(at) if at <= now => {
                 Some(ProbeRank { was_tried: job.tries > 0, due: at, id: *id })
             }
             _ => None,
@@ -341,9 +344,10 @@ impl Breaker {
     }
 
     /// Updates the breaker with the outcome of a job's try.
-    pub fn on_outcome(&mut self, id: u64, outcome: &Outcome, now: Instant) {
+    pub fn on_outcome(&mut self, id: u64, outcome: &JobOutcome, now: Instant) {
         let job = self.jobs.get_mut(&id).expect("it runs");
-        let Stage::Running(began) = std::mem::replace(&mut job.stage, Stage::Released) else {
+        let ProbeStage::Running(began) = std::mem::replace(&mut job.stage, ProbeStage::Released)
+        else {
             unreachable!("only a job that runs has an outcome")
         };
         let record = job.delivery.record;
@@ -363,7 +367,7 @@ impl Breaker {
         }
     }
 
-    fn on_failure(&mut self, id: u64, outcome: &Outcome, began: Instant, now: Instant) {
+    fn on_failure(&mut self, id: u64, outcome: &JobOutcome, began: Instant, now: Instant) {
         let ending = outcome.ending;
         let record = self.jobs[&id].delivery.record;
         let others = self.running();
@@ -402,17 +406,18 @@ impl Breaker {
 
     fn trip(&mut self, now: Instant) {
         let next_probe = now + PROBE_PAUSE_MIN;
-        self.open.get_or_insert(Open { since: now, next_probe, wants_new: true });
+        self.open.get_or_insert(OpenBreaker { since: now, next_probe, wants_new: true });
         self.waiting_since.get_or_insert(now);
-        for job in self.jobs.values_mut().filter(|job| matches!(job.stage, Stage::InDoubt(_))) {
-            job.stage = Stage::Due(now);
+        for job in self.jobs.values_mut().filter(|job| matches!(job.stage, ProbeStage::InDoubt(_)))
+        {
+            job.stage = ProbeStage::Due(now);
             job.steps_aside = false;
         }
     }
 
     /// Decides whether a failed job's record is released, or the job is tried again while the
     /// record stays locked.
-    fn plan(&mut self, id: u64, outcome: &Outcome, blame: &Blame, now: Instant) {
+    fn plan(&mut self, id: u64, outcome: &JobOutcome, blame: &Blame, now: Instant) {
         let is_open = self.is_open();
         let job = self.jobs.get_mut(&id).expect("it has run");
         let is_spent = !is_open && !blame.is_unsteady && job.tries >= TRIES_PER_DELIVERY;
@@ -432,12 +437,16 @@ impl Breaker {
         };
         if has_failed && (job.delivery.is_spare() || !is_open) {
             self.evidence.on_release(job.delivery.record);
-            job.stage = if job.delivery.is_spare() { Stage::Released } else { Stage::InDoubt(now) };
+            job.stage = if job.delivery.is_spare() {
+                ProbeStage::Released
+            } else {
+                ProbeStage::InDoubt(now)
+            };
             return;
         }
         let pause = (RETRY_PAUSE_MIN * (1 << (job.tries - 1).min(8))).min(PAUSE_MAX);
         let asked = outcome.retry_after.unwrap_or_default();
-        job.stage = Stage::Due(now + pause.max(asked));
+        job.stage = ProbeStage::Due(now + pause.max(asked));
         let may_be_at_fault =
             job.tries >= TRIES_IN_SLOT || (blame.is_own && outcome.ending.may_be_crash());
         job.steps_aside = outcome.ending != Ending::Unreached && asked < pause && may_be_at_fault;

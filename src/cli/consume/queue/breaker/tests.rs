@@ -9,7 +9,7 @@ const LIMIT: u32 = 5;
 
 /// A try of a job, as the model of the endpoint sees it. `at` is in simulated milliseconds.
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+struct SeenTry {
     offset: i64,
     at: u64,
     /// How many other tries were running when this try began.
@@ -29,7 +29,7 @@ struct Held {
     running: Option<TryEnd>,
 }
 
-struct World {
+struct BreakerWorld {
     breaker: Breaker,
     start: Instant,
     ms: u64,
@@ -42,7 +42,7 @@ struct World {
     /// Whether a try that ends like a crash of the endpoint also ends all other running tries.
     crashes: bool,
     retry_after: Option<Duration>,
-    tries: Vec<Seen>,
+    tries: Vec<SeenTry>,
     done: BTreeSet<i64>,
     dead: BTreeSet<i64>,
     has_opened: bool,
@@ -52,9 +52,9 @@ fn delivery_of(offset: i64, number: u32) -> Delivery {
     Delivery { record: RecordId { partition: 0, offset }, number, limit: LIMIT }
 }
 
-impl World {
-    fn new(slots: u64, jobs: i64) -> World {
-        World {
+impl BreakerWorld {
+    fn new(slots: u64, jobs: i64) -> BreakerWorld {
+        BreakerWorld {
             breaker: Breaker::new(slots),
             start: Instant::now(),
             ms: 0,
@@ -77,7 +77,7 @@ impl World {
 
     /// Runs until the queue is empty, or for `seconds`. `endpoint` returns how many milliseconds a
     /// try takes, and how it ends.
-    fn run(&mut self, seconds: u64, endpoint: impl Fn(Seen) -> (u64, Ending)) {
+    fn run(&mut self, seconds: u64, endpoint: impl Fn(SeenTry) -> (u64, Ending)) {
         let end = self.ms + 1000 * seconds;
         while self.ms < end && !(self.queue.is_empty() && self.held.is_empty()) {
             self.ms += self.step_ms;
@@ -111,7 +111,8 @@ impl World {
                 continue;
             };
             let offset = held.delivery.record.offset;
-            let outcome = Outcome { retry_after: self.retry_after, ..Outcome::new(ending, "") };
+            let outcome =
+                JobOutcome { retry_after: self.retry_after, ..JobOutcome::new(ending, "") };
             self.breaker.on_outcome(id, &outcome, self.now());
             if ending == Accepted {
                 self.breaker.remove(id);
@@ -121,14 +122,14 @@ impl World {
         }
     }
 
-    fn take_turn(&mut self, id: u64, endpoint: impl Fn(Seen) -> (u64, Ending)) {
+    fn take_turn(&mut self, id: u64, endpoint: impl Fn(SeenTry) -> (u64, Ending)) {
         let delivery = self.held[&id].delivery;
         let offset = delivery.record.offset;
         match self.breaker.turn(id, self.now()) {
             Turn::Wait => {}
             Turn::Run => {
                 let beside = self.held.values().filter(|held| held.running.is_some()).count();
-                let seen = Seen { offset, at: self.ms, beside };
+                let seen = SeenTry { offset, at: self.ms, beside };
                 let (takes, ending) = endpoint(seen);
                 self.tries.push(seen);
                 self.held.get_mut(&id).unwrap().running =
@@ -156,7 +157,7 @@ impl World {
 fn an_outage_of_any_kind_costs_no_job_and_is_probed_with_different_ones() {
     for ending in [Failed, Unanswered, BadGateway, Unavailable, Throttled] {
         for slots in [1, 16] {
-            let mut world = World::new(slots, 500);
+            let mut world = BreakerWorld::new(slots, 500);
             world.run(120, |_| (10, ending));
             assert!(world.breaker.is_open() && world.dead.is_empty(), "{ending:?} {slots}");
             assert!(world.breaker.outage(world.now()) > Duration::from_secs(110));
@@ -174,7 +175,7 @@ fn an_outage_of_any_kind_costs_no_job_and_is_probed_with_different_ones() {
 
 #[test]
 fn a_long_outage_locks_a_bounded_number_of_jobs() {
-    let mut world = World { step_ms: 500, ..World::new(2, 500) };
+    let mut world = BreakerWorld { step_ms: 500, ..BreakerWorld::new(2, 500) };
     world.run(1200, |_| (10, BadGateway));
     assert_eq!(world.held.len() as u64, 2 + WORKER_WAITING_JOBS_MAX);
     assert!(world.ms - world.tries.last().unwrap().at < 5000);
@@ -182,7 +183,7 @@ fn a_long_outage_locks_a_bounded_number_of_jobs() {
 
 #[test]
 fn an_endpoint_that_is_not_reached_gets_no_further_jobs() {
-    let mut world = World::new(8, 50);
+    let mut world = BreakerWorld::new(8, 50);
     world.run(30, |_| (10, Unreached));
     assert_eq!(world.fetched, 8);
     let (tries, now) = (world.tries.len(), world.now());
@@ -195,7 +196,7 @@ fn an_endpoint_that_is_not_reached_gets_no_further_jobs() {
 fn bad_jobs_among_sound_ones_use_up_their_own_deliveries() {
     for ending in [Failed, Unanswered, BadGateway] {
         for slots in [1, 16] {
-            let mut world = World::new(slots, 200);
+            let mut world = BreakerWorld::new(slots, 200);
             world.run(120, |seen| (20, if seen.offset % 20 == 0 { ending } else { Accepted }));
             world.has_ended_with((0..200).step_by(20));
         }
@@ -204,7 +205,7 @@ fn bad_jobs_among_sound_ones_use_up_their_own_deliveries() {
 
 #[test]
 fn a_few_bad_jobs_are_given_up_without_any_sound_one() {
-    let mut world = World::new(1, 4);
+    let mut world = BreakerWorld::new(1, 4);
     world.run(10, |_| (10, Failed));
     world.has_ended_with(0..4);
     assert_eq!((world.tries.len(), world.has_opened), (4 * LIMIT as usize, false));
@@ -212,7 +213,7 @@ fn a_few_bad_jobs_are_given_up_without_any_sound_one() {
 
 #[test]
 fn a_run_of_bad_jobs_does_not_stop_the_queue() {
-    let mut world = World::new(1, 100);
+    let mut world = BreakerWorld::new(1, 100);
     world.run(120, |seen| (10, if seen.offset < 12 { Failed } else { Accepted }));
     assert!(world.has_opened);
     world.has_ended_with(0..12);
@@ -221,7 +222,7 @@ fn a_run_of_bad_jobs_does_not_stop_the_queue() {
 #[test]
 fn a_job_that_crashes_the_endpoint_takes_no_other_along() {
     for ending in [Unanswered, BadGateway] {
-        let mut world = World { crashes: true, ..World::new(16, 11) };
+        let mut world = BreakerWorld { crashes: true, ..BreakerWorld::new(16, 11) };
         world.run(120, |seen| if seen.offset == 0 { (300, ending) } else { (3000, Accepted) });
         world.has_ended_with([0]);
         assert!(world.tries[11..].iter().all(|seen| seen.beside == 0), "{ending:?}");
@@ -230,7 +231,7 @@ fn a_job_that_crashes_the_endpoint_takes_no_other_along() {
 
 #[test]
 fn a_last_delivery_runs_alone_after_a_common_failure() {
-    let mut world = World::new(2, 2);
+    let mut world = BreakerWorld::new(2, 2);
     world.run(20, |seen| {
         (100, if seen.offset == 1 && seen.beside == 0 { Accepted } else { Failed })
     });
@@ -239,7 +240,7 @@ fn a_last_delivery_runs_alone_after_a_common_failure() {
 
 #[test]
 fn a_job_that_a_stopping_server_finishes_is_no_proof_against_another() {
-    let mut world = World::new(2, 1);
+    let mut world = BreakerWorld::new(2, 1);
     world.run(1, |_| (3000, Accepted));
     world.queue.push_back(delivery_of(1, 1));
     world.run(120, |_| (10, BadGateway));
@@ -249,7 +250,7 @@ fn a_job_that_a_stopping_server_finishes_is_no_proof_against_another() {
 #[test]
 fn a_full_endpoint_lowers_the_concurrency_until_it_has_room() {
     for ending in [Unavailable, Throttled] {
-        let mut world = World::new(64, 1000);
+        let mut world = BreakerWorld::new(64, 1000);
         world.run(30, |seen| if seen.beside < 2 { (100, Accepted) } else { (10, ending) });
         let refused = world.tries.len() - world.done.len();
         assert!(world.done.len() > 400 && refused < 200, "{} {refused}", world.done.len());
@@ -261,7 +262,8 @@ fn a_full_endpoint_lowers_the_concurrency_until_it_has_room() {
 
 #[test]
 fn retry_after_holds_for_the_job_and_for_its_place() {
-    let mut world = World { retry_after: Some(Duration::from_secs(20)), ..World::new(1, 9) };
+    let mut world =
+        BreakerWorld { retry_after: Some(Duration::from_secs(20)), ..BreakerWorld::new(1, 9) };
     world.run(130, |_| (10, Unavailable));
     assert!(world.tries.windows(2).all(|pair| pair[1].at - pair[0].at >= 20_000));
 }

@@ -15,14 +15,14 @@ use hutong_client::records::now_ms;
 const HEAD_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
-pub struct Answer {
+pub struct EndpointAnswer {
     pub status: u16,
     pub retry_after: Option<Duration>,
     /// Whether the answer was read to its end, and the server takes another request behind it.
     pub keeps_connection: bool,
 }
 
-impl Answer {
+impl EndpointAnswer {
     pub fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
@@ -45,14 +45,14 @@ enum Framing {
 /// Reads an answer. A 2xx status is only a success if the whole body arrives (RFC 9112, section 8),
 /// since an application may send its status first, and then do the work. The body of any other
 /// answer isn't waited for.
-pub fn read(from: &mut impl BufRead) -> io::Result<Answer> {
+pub fn read(from: &mut impl BufRead) -> io::Result<EndpointAnswer> {
     let mut head = Head::read(from)?;
     // These statuses only announce the answer. After 101, no more HTTP follows.
     while matches!(head.status, 100 | 102..200) {
         head = Head::read(from)?;
     }
     let retry_after = retry_after::pause(&head.headers, now_ms() / 1000);
-    let mut answer = Answer { status: head.status, retry_after, keeps_connection: false };
+    let mut answer = EndpointAnswer { status: head.status, retry_after, keeps_connection: false };
     let is_at_end = match answer.is_success() {
         true => skip_body(from, head.framing()?)?,
         false => matches!(head.framing(), Ok(Framing::Length(0))),

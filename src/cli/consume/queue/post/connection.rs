@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 
-use super::answer::{self, Answer};
+use super::answer::{self, EndpointAnswer};
 use super::socket::Socket;
 use hutong_client::connection::{Endpoint, dial};
 use hutong_tls::client::{ClientStream, ClientTls};
@@ -16,15 +16,15 @@ use hutong_tls::session::Session;
 
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub struct Connection {
+pub struct EndpointConnection {
     socket: Socket,
     session: Option<Session>,
 }
 
-impl Connection {
+impl EndpointConnection {
     /// Connects to the server itself. Proxy settings are ignored: a proxy that is meant for
     /// downloads must not get the jobs.
-    pub fn open(server: &Endpoint, tls: Option<&ClientTls>) -> Result<Connection> {
+    pub fn open(server: &Endpoint, tls: Option<&ClientTls>) -> Result<EndpointConnection> {
         let stream = dial(server, CONNECT_TIMEOUT)?;
         let (stream, session) = match tls {
             None => (stream, None),
@@ -32,7 +32,7 @@ impl Connection {
                 ClientStream::secure(stream, &server.host, tls).map_err(for_worker)?.into_parts()
             }
         };
-        Ok(Connection { socket: Socket::new(stream)?, session })
+        Ok(EndpointConnection { socket: Socket::new(stream)?, session })
     }
 
     /// The socket, whose shutdown aborts a request.
@@ -46,7 +46,7 @@ impl Connection {
     }
 
     /// Sends a request, and reads its answer.
-    pub fn exchange(&mut self, request: Vec<u8>) -> io::Result<Answer> {
+    pub fn exchange(&mut self, request: Vec<u8>) -> io::Result<EndpointAnswer> {
         let request = match &mut self.session {
             Some(session) => encrypted(session, &request)?,
             None => request,
@@ -64,7 +64,7 @@ impl Connection {
     }
 }
 
-impl Read for Connection {
+impl Read for EndpointConnection {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         match &mut self.session {
             Some(session) => session.read(into, |wire| self.socket.read(wire)),

@@ -26,18 +26,18 @@ use ureq::http::HeaderValue;
 
 use super::board::Board;
 use super::lease::{LOST, Lease, TIMED_OUT};
-use super::task::{Ending, Outcome, Task};
+use super::task::{Ending, JobOutcome, Task};
 use crate::cli::complain;
 use crate::cli::consume::ConsumeArgs;
 use crate::cli::limits::POST_HEADER_BYTES_MAX;
-use answer::Answer;
-use connection::{CONNECT_TIMEOUT, Connection};
+use answer::EndpointAnswer;
+use connection::{CONNECT_TIMEOUT, EndpointConnection};
 use hutong_client::connection::dial;
 use hutong_client::records::retry::{RetryTimeout, TICK};
-use hutong_schema::wire::Part;
+use hutong_schema::wire::RecordPart;
 use hutong_tls::client::{ClientSettings, ClientTls};
 use hutong_tls::mistakes::is_mistake;
-use pool::Pool;
+use pool::ConnectionPool;
 use url::Url;
 
 /// How often the worker tries to connect to the endpoint's port while the port is down, and while
@@ -51,11 +51,11 @@ pub struct Post<'a> {
     content_type: HeaderValue,
     timeout: Duration,
     tls: Option<ClientTls>,
-    pool: Mutex<Pool>,
+    pool: Mutex<ConnectionPool>,
 }
 
 /// Why a request has got no answer.
-enum Failure {
+enum PostFailure {
     /// The endpoint hasn't got the request.
     Unsent(anyhow::Error),
     Unanswered(std::io::Error),
@@ -67,23 +67,23 @@ impl<'a> Post<'a> {
         let tls = url.has_tls().then(|| ClientTls::new(&settings)).transpose().map_err(|_| {
             anyhow!("this system trusts no CA: name the endpoint's CA with SSL_CERT_FILE")
         })?;
-        let is_json = args.json || args.decode.is_some_and(|parts| parts.has(Part::Value));
+        let is_json = args.json || args.decode.is_some_and(|parts| parts.has(RecordPart::Value));
         let usual = if is_json { "application/json" } else { "application/octet-stream" };
         let content_type = args.content_type.clone().unwrap_or(HeaderValue::from_static(usual));
         let timeout = args.job_timeout.unwrap_or(Duration::MAX);
         Ok(Post { board, url, content_type, timeout, tls, pool: Mutex::default() })
     }
 
-    fn pool(&self) -> MutexGuard<'_, Pool> {
+    fn pool(&self) -> MutexGuard<'_, ConnectionPool> {
         self.pool.lock().expect("nothing panics")
     }
 
     /// Sends one POST request for a record, and returns how that try has ended.
-    pub fn run(&self, task: &Task, lease: &Lease) -> Outcome {
+    pub fn run(&self, task: &Task, lease: &Lease) -> JobOutcome {
         let header_bytes: usize = task.fields.iter().map(|(_, value)| value.len()).sum();
         if header_bytes > POST_HEADER_BYTES_MAX {
             let why = "its key and headers are too large for HTTP: --json puts them in the body";
-            return Outcome::new(Ending::Abandoned, why);
+            return JobOutcome::new(Ending::Abandoned, why);
         }
         let mut connection = self.pool().begin(lease);
         let answer = self.send(&mut connection, task);
@@ -95,15 +95,15 @@ impl<'a> Post<'a> {
         // it.
         let was_cut_off = !self.pool().end(answer.is_ok(), reusable);
         let outcome = match answer {
-            _ if was_cut_off && lease.is_lost() => return Outcome::new(Ending::Abandoned, LOST),
-            Err(Failure::Unsent(error)) => {
-                Outcome::new(Ending::Unreached, format!("no connection: {error:#}"))
+            _ if was_cut_off && lease.is_lost() => return JobOutcome::new(Ending::Abandoned, LOST),
+            Err(PostFailure::Unsent(error)) => {
+                JobOutcome::new(Ending::Unreached, format!("no connection: {error:#}"))
             }
-            _ if was_cut_off => return Outcome::new(Ending::Failed, TIMED_OUT),
+            _ if was_cut_off => return JobOutcome::new(Ending::Failed, TIMED_OUT),
             Ok(answer) => return outcome_of(&answer),
-            Err(Failure::Unanswered(error)) => {
+            Err(PostFailure::Unanswered(error)) => {
                 let why = format!("{} gave no complete answer: {error}", self.url.server);
-                Outcome::new(Ending::Unanswered, why)
+                JobOutcome::new(Ending::Unanswered, why)
             }
         };
         self.try_port();
@@ -111,18 +111,22 @@ impl<'a> Post<'a> {
     }
 
     /// Sends a record on a connection, which is opened first if there is none.
-    fn send(&self, connection: &mut Option<Connection>, task: &Task) -> Result<Answer, Failure> {
-        let open = || Connection::open(&self.url.server, self.tls.as_ref());
-        let opened = connection.take().map_or_else(open, Ok).map_err(Failure::Unsent)?;
+    fn send(
+        &self,
+        connection: &mut Option<EndpointConnection>,
+        task: &Task,
+    ) -> Result<EndpointAnswer, PostFailure> {
+        let open = || EndpointConnection::open(&self.url.server, self.tls.as_ref());
+        let opened = connection.take().map_or_else(open, Ok).map_err(PostFailure::Unsent)?;
         let connection = connection.insert(opened);
         if !self.pool().watch(connection) {
-            return Err(Failure::Unsent(anyhow!("connecting took longer than --job-timeout")));
+            return Err(PostFailure::Unsent(anyhow!("connecting took longer than --job-timeout")));
         }
         let request = request::encode(self.url, &self.content_type, task);
         connection.exchange(request).map_err(|error| match is_mistake(&error) {
             // A server may report a failed TLS handshake only after the client has begun to send.
-            true => Failure::Unsent(error.into()),
-            false => Failure::Unanswered(error),
+            true => PostFailure::Unsent(error.into()),
+            false => PostFailure::Unanswered(error),
         })
     }
 
@@ -203,7 +207,7 @@ impl<'a> Post<'a> {
     }
 }
 
-fn outcome_of(&Answer { status, retry_after, .. }: &Answer) -> Outcome {
+fn outcome_of(&EndpointAnswer { status, retry_after, .. }: &EndpointAnswer) -> JobOutcome {
     let ending = match status {
         200..300 => Ending::Accepted,
         400 | 422 => Ending::Rejected,
@@ -220,5 +224,5 @@ fn outcome_of(&Answer { status, retry_after, .. }: &Answer) -> Outcome {
         _ => "",
     };
     let retry_after = if ending.is_refusal() { retry_after } else { None };
-    Outcome { ending, why: format!("status {status}{cure}"), retry_after }
+    JobOutcome { ending, why: format!("status {status}{cure}"), retry_after }
 }

@@ -16,7 +16,7 @@ const CLIENTS: usize = 4;
 const PARTITIONS: u8 = 5;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum ClassicAction {
     /// The client takes the next step of a consumer.
     Act(usize),
     Leave(usize),
@@ -29,20 +29,20 @@ enum Step {
     Lead,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = ClassicAction> {
     prop_oneof![
-        12 => (0..CLIENTS).prop_map(Step::Act),
-        1 => (0..CLIENTS).prop_map(Step::Leave),
-        1 => (0..CLIENTS).prop_map(Step::Die),
-        2 => (0..1500u64).prop_map(Step::Wait),
-        6 => Just(Step::Apply),
-        1 => Just(Step::Lead),
+        12 => (0..CLIENTS).prop_map(ClassicAction::Act),
+        1 => (0..CLIENTS).prop_map(ClassicAction::Leave),
+        1 => (0..CLIENTS).prop_map(ClassicAction::Die),
+        2 => (0..1500u64).prop_map(ClassicAction::Wait),
+        6 => Just(ClassicAction::Apply),
+        1 => Just(ClassicAction::Lead),
     ]
 }
 
 /// A consumer, as the coordinator sees it.
 #[derive(Clone, Debug, Default)]
-struct Client {
+struct ClassicConsumer {
     member_id: String,
     instance_id: Option<String>,
     generation: i32,
@@ -62,9 +62,9 @@ enum Phase {
 }
 
 #[derive(Default)]
-struct World {
+struct ClassicWorld {
     host: Host,
-    clients: Vec<Client>,
+    clients: Vec<ClassicConsumer>,
     callers: Callers<usize>,
     /// All assignments that were ever told, by generation and partition.
     owners: BTreeMap<(u64, i32, u8), String>,
@@ -73,11 +73,11 @@ struct World {
     leaders: u64,
 }
 
-impl World {
-    fn new() -> World {
-        let mut clients = vec![Client::default(); CLIENTS];
+impl ClassicWorld {
+    fn new() -> ClassicWorld {
+        let mut clients = vec![ClassicConsumer::default(); CLIENTS];
         clients[0].instance_id = Some("static".to_owned());
-        World { clients, ..World::default() }
+        ClassicWorld { clients, ..ClassicWorld::default() }
     }
 
     fn member(&self, client: usize) -> MemberRef {
@@ -86,19 +86,21 @@ impl World {
         MemberRef { instance_id: client.instance_id.clone(), ..member }
     }
 
-    fn step(&mut self, step: Step) {
+    fn step(&mut self, step: ClassicAction) {
         match step {
-            Step::Act(client) => self.act(client),
-            Step::Leave(client) => {
+            ClassicAction::Act(client) => self.act(client),
+            ClassicAction::Leave(client) => {
                 let id = self.clients[client].member_id.clone();
                 let _ =
                     self.host.with(|c, context, _| c.classic().leave(context, GROUP, &id, None));
                 self.reset(client);
             }
-            Step::Die(client) => self.reset(client),
-            Step::Wait(ms) => self.host.advance_to(self.host.now + Duration::from_millis(ms)),
-            Step::Apply => self.apply(),
-            Step::Lead => {
+            ClassicAction::Die(client) => self.reset(client),
+            ClassicAction::Wait(ms) => {
+                self.host.advance_to(self.host.now + Duration::from_millis(ms))
+            }
+            ClassicAction::Apply => self.apply(),
+            ClassicAction::Lead => {
                 self.leaders += 1;
                 self.host.fail_over();
                 for client in std::mem::take(&mut self.callers.waiting).into_values() {
@@ -119,7 +121,7 @@ impl World {
     fn reset(&mut self, client: usize) {
         self.callers.waiting.retain(|_, waits| *waits != client);
         let instance_id = self.clients[client].instance_id.clone();
-        self.clients[client] = Client { instance_id, ..Client::default() };
+        self.clients[client] = ClassicConsumer { instance_id, ..ClassicConsumer::default() };
     }
 
     fn act(&mut self, client: usize) {
@@ -193,7 +195,7 @@ impl World {
 
     fn apply(&mut self) {
         for batch in std::mem::take(&mut self.host.unapplied) {
-            let offsets = |store: &Store| {
+            let offsets = |store: &GroupStore| {
                 store.group(GROUP).map(|stored| stored.offsets.clone()).unwrap_or_default()
             };
             let before = offsets(&self.host.store);
@@ -205,12 +207,14 @@ impl World {
         }
     }
 
-    fn told(&mut self, number: usize, answer: Answer) {
+    fn told(&mut self, number: usize, answer: ClassicAnswer) {
         let client = &mut self.clients[number];
         match answer {
-            Answer::Done => {}
-            Answer::Heartbeat(_) | Answer::Left(_) => unreachable!("nobody asked that"),
-            Answer::Join(joined) => match joined.fault {
+            ClassicAnswer::Done => {}
+            ClassicAnswer::Heartbeat(_) | ClassicAnswer::Left(_) => {
+                unreachable!("nobody asked that")
+            }
+            ClassicAnswer::Join(joined) => match joined.fault {
                 None => {
                     client.member_id = joined.member_id;
                     client.generation = joined.generation;
@@ -219,13 +223,13 @@ impl World {
                     client.members = members.map(|member| member.id).collect();
                     client.phase = Phase::Joined;
                 }
-                Some(Fault::MemberIdRequired) => {
+                Some(ClassicRefusal::MemberIdRequired) => {
                     client.member_id = joined.member_id;
                     client.phase = Phase::Out;
                 }
                 Some(_) => self.reset(number),
             },
-            Answer::Sync(Ok(synced)) => {
+            ClassicAnswer::Sync(Ok(synced)) => {
                 client.owns = synced.assignment.to_vec();
                 client.phase = Phase::Stable;
                 let (generation, name) = (client.generation, format!("client {number}"));
@@ -235,9 +239,9 @@ impl World {
                     assert_eq!(*owner, name, "partition {partition} of generation {generation}");
                 }
             }
-            Answer::Sync(Err(fault)) => {
+            ClassicAnswer::Sync(Err(fault)) => {
                 self.clients[number].phase = Phase::Out;
-                if matches!(fault, Fault::UnknownMember | Fault::FencedInstance) {
+                if matches!(fault, ClassicRefusal::UnknownMember | ClassicRefusal::FencedInstance) {
                     self.reset(number);
                 }
             }
@@ -248,12 +252,12 @@ impl World {
     fn calm_down(&mut self) {
         for _ in 0..40 {
             for client in 0..CLIENTS {
-                self.step(Step::Act(client));
-                self.step(Step::Apply);
+                self.step(ClassicAction::Act(client));
+                self.step(ClassicAction::Apply);
                 self.converge();
             }
-            self.step(Step::Wait(1000));
-            self.step(Step::Apply);
+            self.step(ClassicAction::Wait(1000));
+            self.step(ClassicAction::Apply);
         }
     }
 }
@@ -264,7 +268,7 @@ proptest! {
     fn no_partition_has_two_owners_and_no_offset_goes_back(
         steps in prop::collection::vec(step(), 1..120),
     ) {
-        let mut world = World::new();
+        let mut world = ClassicWorld::new();
         for step in steps {
             world.step(step);
         }

@@ -36,7 +36,7 @@ pub fn check(script: &str, expected: &str) {
 
 /// Like [`check`], but an empty consumer group waits this many milliseconds for more members.
 pub fn check_with(delay_ms: u64, script: &str, expected: &str) {
-    let mut rig = Rig::default();
+    let mut rig = ScriptRig::default();
     rig.host.settings.initial_rebalance_delay = Duration::from_millis(delay_ms);
     rig.host.settings.session_timeout_min = Duration::from_millis(10);
     rig.host.settings.members_max = 3;
@@ -67,7 +67,7 @@ pub fn check_after(two: &str, script: &str, expected: &str) {
 }
 
 #[derive(Default)]
-struct Rig {
+struct ScriptRig {
     host: Host,
     /// Whether records wait for `apply`.
     holds: bool,
@@ -93,7 +93,7 @@ impl<'a> Words<'a> {
     }
 }
 
-impl Rig {
+impl ScriptRig {
     fn command(&mut self, line: &str) {
         let words = Words(line.split_whitespace().collect());
         let name = words.0.get(1).copied().unwrap_or_default();
@@ -222,7 +222,7 @@ impl Rig {
         self.host.now = end;
     }
 
-    fn tell(&mut self, name: &str, well: &str, told: Result<(), Fault>) {
+    fn tell(&mut self, name: &str, well: &str, told: Result<(), ClassicRefusal>) {
         let told = told.err().map_or(well.to_owned(), |fault| format!("{fault:?}"));
         self.lines.push(format!("{name}: {told}"));
     }
@@ -261,19 +261,21 @@ impl Rig {
         }
     }
 
-    fn told(&mut self, name: &str, answer: Answer) -> String {
+    fn told(&mut self, name: &str, answer: ClassicAnswer) -> String {
         match answer {
-            Answer::Done => "done".to_owned(),
-            Answer::Heartbeat(_) | Answer::Left(_) => unreachable!("nobody asked that"),
-            Answer::Sync(Ok(synced)) => match embedded::assignment(&synced.assignment) {
+            ClassicAnswer::Done => "done".to_owned(),
+            ClassicAnswer::Heartbeat(_) | ClassicAnswer::Left(_) => {
+                unreachable!("nobody asked that")
+            }
+            ClassicAnswer::Sync(Ok(synced)) => match embedded::assignment(&synced.assignment) {
                 Some(given) if !given.partitions.is_empty() => {
                     format!("got {:?}", given.partitions)
                 }
                 _ => format!("got {}", String::from_utf8_lossy(&synced.assignment)),
             },
-            Answer::Sync(Err(fault)) => format!("{fault:?}"),
-            Answer::Join(joined) => {
-                if matches!(joined.fault, None | Some(Fault::MemberIdRequired)) {
+            ClassicAnswer::Sync(Err(fault)) => format!("{fault:?}"),
+            ClassicAnswer::Join(joined) => {
+                if matches!(joined.fault, None | Some(ClassicRefusal::MemberIdRequired)) {
                     let known = (joined.member_id.clone(), joined.generation);
                     self.known.insert(name.to_owned(), known);
                 }

@@ -8,7 +8,7 @@ mod uniform;
 
 use std::collections::BTreeMap;
 
-use super::partitions::Partitions;
+use super::partitions::PartitionSet;
 use hutong_protocol::model::ids::TopicId;
 
 /// An assignor that a client may ask for by name.
@@ -40,7 +40,7 @@ impl Assignor {
 
     /// The target of each member, in the order of the plan's members. If a topic has subscribers,
     /// each of its partitions goes to exactly one of them.
-    pub fn assign(self, plan: &Plan<'_>) -> Vec<Partitions> {
+    pub fn assign(self, plan: &AssignmentInput<'_>) -> Vec<PartitionSet> {
         if plan.members.is_empty() {
             return Vec::new();
         }
@@ -53,7 +53,7 @@ impl Assignor {
 
 /// The partitions to assign, and the members that get them.
 #[derive(Clone, Debug)]
-pub struct Plan<'a> {
+pub struct AssignmentInput<'a> {
     /// All different subscriptions, as topics with their number of partitions. A topic has the same
     /// number in all of them.
     pub subscriptions: Vec<BTreeMap<TopicId, i32>>,
@@ -70,7 +70,7 @@ pub struct PlanMember<'a> {
     pub subscription: usize,
     /// The previous target assignment of a consumer group's member. No partition is in the targets
     /// of two members.
-    pub target: &'a Partitions,
+    pub target: &'a PartitionSet,
 }
 
 /// Topics with the same subscribers.
@@ -81,7 +81,7 @@ struct Class {
     subscribers: Vec<usize>,
 }
 
-fn classes(plan: &Plan<'_>) -> Vec<Class> {
+fn classes(plan: &AssignmentInput<'_>) -> Vec<Class> {
     let mut members: Vec<Vec<usize>> = vec![Vec::new(); plan.subscriptions.len()];
     for (index, member) in plan.members.iter().enumerate() {
         members[member.subscription].push(index);

@@ -5,10 +5,10 @@
 //! partitions, a member gets the same partition numbers in all of them. Assignments only stay the
 //! same because this order does, as in Kafka.
 
-use super::{Plan, classes};
-use crate::coordinator::modern::partitions::{Partitions, TopicPartition};
+use super::{AssignmentInput, classes};
+use crate::coordinator::modern::partitions::{PartitionSet, TopicPartition};
 
-pub(super) fn assign(plan: &Plan<'_>) -> Vec<Partitions> {
+pub(super) fn assign(plan: &AssignmentInput<'_>) -> Vec<PartitionSet> {
     let mut given: Vec<Vec<TopicPartition>> = vec![Vec::new(); plan.members.len()];
     for class in classes(plan) {
         let mut subscribers = class.subscribers;
@@ -31,5 +31,5 @@ pub(super) fn assign(plan: &Plan<'_>) -> Vec<Partitions> {
             }
         }
     }
-    given.into_iter().map(Partitions::from_iter).collect()
+    given.into_iter().map(PartitionSet::from_iter).collect()
 }

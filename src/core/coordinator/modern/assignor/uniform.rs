@@ -10,18 +10,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Class, Plan, classes};
-use crate::coordinator::modern::partitions::{Partitions, TopicPartition};
+use super::{AssignmentInput, Class, classes};
+use crate::coordinator::modern::partitions::{PartitionSet, TopicPartition};
 use hutong_protocol::model::ids::TopicId;
 
 /// How many passes over all classes may move partitions. A single class needs only one.
 const PASSES_MAX: usize = 32;
 
-pub(super) fn assign(plan: &Plan<'_>) -> Vec<Partitions> {
+pub(super) fn assign(plan: &AssignmentInput<'_>) -> Vec<PartitionSet> {
     let mut classes = classes(plan);
     // Topic classes with few subscribers leave little choice, so they are assigned first.
     classes.sort_by_key(|class| class.subscribers.len());
-    let mut shares = Shares {
+    let mut shares = Allotments {
         loads: vec![0; plan.members.len()],
         held: classes.iter().map(|class| vec![Vec::new(); class.subscribers.len()]).collect(),
     };
@@ -39,28 +39,32 @@ pub(super) fn assign(plan: &Plan<'_>) -> Vec<Partitions> {
 }
 
 /// The partitions that each member has so far.
-struct Shares {
+struct Allotments {
     /// How many partitions each member has.
     loads: Vec<usize>,
     /// The partitions of each class, by subscriber.
     held: Vec<Vec<Vec<TopicPartition>>>,
 }
 
-impl Shares {
-    fn by_member(self, classes: &[Class]) -> Vec<Partitions> {
+impl Allotments {
+    fn by_member(self, classes: &[Class]) -> Vec<PartitionSet> {
         let mut all: Vec<Vec<TopicPartition>> = vec![Vec::new(); self.loads.len()];
         for (class, held) in classes.iter().zip(self.held) {
             for (member, partitions) in class.subscribers.iter().zip(held) {
                 all[*member].extend(partitions);
             }
         }
-        all.into_iter().map(Partitions::from_iter).collect()
+        all.into_iter().map(PartitionSet::from_iter).collect()
     }
 }
 
 /// Lets all members keep partitions that they had and still subscribe to. Returns the free
 /// partitions of each class.
-fn keep(plan: &Plan<'_>, classes: &[Class], shares: &mut Shares) -> Vec<Vec<TopicPartition>> {
+fn keep(
+    plan: &AssignmentInput<'_>,
+    classes: &[Class],
+    shares: &mut Allotments,
+) -> Vec<Vec<TopicPartition>> {
     let mut taken: BTreeMap<TopicId, (usize, Vec<bool>)> = BTreeMap::new();
     for (at, class) in classes.iter().enumerate() {
         for (topic, partitions) in &class.topics {
@@ -89,7 +93,7 @@ fn keep(plan: &Plan<'_>, classes: &[Class], shares: &mut Shares) -> Vec<Vec<Topi
 }
 
 /// Gives each free partition to the subscriber that has the fewest.
-fn fill(class: &Class, left: Vec<TopicPartition>, at: usize, shares: &mut Shares) {
+fn fill(class: &Class, left: Vec<TopicPartition>, at: usize, shares: &mut Allotments) {
     let mut by_load: BTreeSet<(usize, usize)> = order(class, shares);
     for partition in left {
         let Some((load, place)) = by_load.pop_first() else { return };
@@ -101,7 +105,7 @@ fn fill(class: &Class, left: Vec<TopicPartition>, at: usize, shares: &mut Shares
 
 /// Moves partitions of a class from the members with the most to those with the fewest, as long as
 /// that makes shares more equal. Returns how many were moved.
-fn level(class: &Class, at: usize, shares: &mut Shares) -> usize {
+fn level(class: &Class, at: usize, shares: &mut Allotments) -> usize {
     let mut by_load = order(class, shares);
     // The members that have partitions of this class to give away.
     let mut givers: BTreeSet<(usize, usize)> =
@@ -128,7 +132,7 @@ fn level(class: &Class, at: usize, shares: &mut Shares) -> usize {
 }
 
 /// The subscribers of a class, sorted by how many partitions they have.
-fn order(class: &Class, shares: &Shares) -> BTreeSet<(usize, usize)> {
+fn order(class: &Class, shares: &Allotments) -> BTreeSet<(usize, usize)> {
     let load = |(place, member): (usize, &usize)| (shares.loads[*member], place);
     class.subscribers.iter().enumerate().map(load).collect()
 }

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::super::assignor::{Plan, PlanMember};
+use super::super::assignor::{AssignmentInput, PlanMember};
 use super::*;
 
 /// Runs an assignor for members that are given as (instance id, subscription, partitions).
@@ -10,7 +10,7 @@ fn assign(
     assignor: Assignor,
     subscriptions: &[&[(u8, i32)]],
     members: &[(Option<&str>, usize, &str)],
-) -> Vec<Partitions> {
+) -> Vec<PartitionSet> {
     let targets: Vec<_> = members.iter().map(|(_, _, target)| parts(target)).collect();
     let of =
         |topics: &&[(u8, i32)]| topics.iter().map(|(id, n)| (TopicId([*id; 16]), *n)).collect();
@@ -20,12 +20,14 @@ fn assign(
         subscription: *subscription,
         target,
     });
-    let plan =
-        Plan { subscriptions: subscriptions.iter().map(of).collect(), members: members.collect() };
+    let plan = AssignmentInput {
+        subscriptions: subscriptions.iter().map(of).collect(),
+        members: members.collect(),
+    };
     assignor.assign(&plan)
 }
 
-fn all(texts: &[&str]) -> Vec<Partitions> {
+fn all(texts: &[&str]) -> Vec<PartitionSet> {
     texts.iter().map(|text| parts(text)).collect()
 }
 
@@ -71,7 +73,7 @@ fn uniform_makes_up_for_subscriptions_that_differ() {
 fn uniform_forgets_what_is_gone() {
     let has = [(None, 0, "1:0-3 9:0-5"), (None, 0, "1:0-1 1:7")];
     let found = assign(Assignor::Uniform, &[&[(1, 3)]], &has);
-    assert_eq!(found.iter().map(Partitions::len).sum::<usize>(), 3);
+    assert_eq!(found.iter().map(PartitionSet::len).sum::<usize>(), 3);
     assert_eq!(found[0].plus(&found[1]), parts("1:0-2"));
 }
 
@@ -95,12 +97,12 @@ fn range_gives_the_same_numbers_of_all_topics() {
 
 #[test]
 fn most_members_choose_the_assignor() {
-    let mut rig = Rig::new(&[("a", 4), ("b", 4)]);
+    let mut rig = ModernRig::new(&[("a", 4), ("b", 4)]);
     let with = |member, assignor| Heartbeat {
         server_assignor: Some(assignor),
         ..joining(member, &["a", "b"])
     };
-    let chosen = |rig: &Rig, default| rig.group.state().describe(default).assignor;
+    let chosen = |rig: &ModernRig, default| rig.group.state().describe(default).assignor;
     rig.beat(with("one", "range")).expect("it may join");
     assert_eq!(chosen(&rig, Assignor::Uniform), "range");
     rig.beat(with("two", "uniform")).expect("it may join");
@@ -132,7 +134,7 @@ proptest! {
             .flat_map(|id| (0..size(id) + 1).map(move |p| (id, p)))
             .map(|(id, partition)| TopicPartition { topic: TopicId([id; 16]), partition })
             .collect();
-        let has: Vec<Partitions> = members
+        let has: Vec<PartitionSet> = members
             .iter()
             .map(|(_, count)| {
                 let last = rest.split_off(rest.len().saturating_sub(*count));
@@ -148,7 +150,7 @@ proptest! {
                 target,
             })
             .collect();
-        let plan = Plan { subscriptions, members };
+        let plan = AssignmentInput { subscriptions, members };
         let assignor = if range { Assignor::Range } else { Assignor::Uniform };
         let given = assignor.assign(&plan);
         let topics_of = |member: usize| &plan.subscriptions[plan.members[member].subscription];

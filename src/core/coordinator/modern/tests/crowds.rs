@@ -11,7 +11,7 @@ fn name(number: usize) -> String {
 
 #[test]
 fn a_crowd_that_joins_is_given_its_partitions_together() {
-    let mut rig = Rig::new(&[("a", PARTITIONS)]);
+    let mut rig = ModernRig::new(&[("a", PARTITIONS)]);
     let mut wait = Duration::ZERO;
     for number in 0..MEMBERS {
         wait = rig.join(&name(number), &["a"]).heartbeat_interval;
@@ -42,7 +42,7 @@ fn a_crowd_that_joins_is_given_its_partitions_together() {
 
 #[test]
 fn who_comes_and_goes_in_a_large_group_takes_a_small_part_of_the_time() {
-    let mut rig = Rig::new(&[("a", PARTITIONS)]);
+    let mut rig = ModernRig::new(&[("a", PARTITIONS)]);
     for number in 0..MEMBERS {
         rig.join(&name(number), &["a"]);
     }
@@ -61,7 +61,7 @@ fn who_comes_and_goes_in_a_large_group_takes_a_small_part_of_the_time() {
 
 #[test]
 fn a_member_of_the_classic_protocol_waits_for_targets_as_well() {
-    let mut rig = Rig::new(&[("a", PARTITIONS)]);
+    let mut rig = ModernRig::new(&[("a", PARTITIONS)]);
     for number in 0..MEMBERS {
         rig.join(&name(number), &["a"]);
     }
@@ -78,7 +78,7 @@ fn a_member_of_the_classic_protocol_waits_for_targets_as_well() {
     let joined = rig.classic_join(join).expect("it may join");
     let generation = joined.generation;
     // The member isn't asked to join again until its new target is computed.
-    assert_eq!(rig.classic_sync("old", generation), Ok(Partitions::EMPTY));
+    assert_eq!(rig.classic_sync("old", generation), Ok(PartitionSet::EMPTY));
     assert_eq!(rig.classic_beat("old", generation), Ok(()));
     rig.after(1);
     assert_eq!(rig.classic_beat("old", generation), Err(ErrorKind::RebalanceInProgress));

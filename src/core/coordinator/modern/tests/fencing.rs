@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_lost_answer_is_told_again() {
-    let mut rig = Rig::new(&[("a", 4)]);
+    let mut rig = ModernRig::new(&[("a", 4)]);
     rig.join("one", &["a"]);
     // The answer with epoch 1 is lost, so the client joins again.
     let again = rig.join("one", &["a"]);
@@ -25,7 +25,7 @@ fn a_lost_answer_is_told_again() {
 
 #[test]
 fn other_epochs_are_fenced() {
-    let mut rig = Rig::new(&[("a", 1)]);
+    let mut rig = ModernRig::new(&[("a", 1)]);
     rig.join("one", &["a"]);
     rig.join("two", &["a"]);
     rig.join("three", &["a"]);
@@ -44,7 +44,7 @@ fn other_epochs_are_fenced() {
 
 #[test]
 fn bad_requests_are_refused_and_change_nothing() {
-    let mut rig = Rig::new(&[("a", 1)]);
+    let mut rig = ModernRig::new(&[("a", 1)]);
     let long = "x".repeat(2000);
     let join = || joining("one", &["a"]);
     let bad = [
@@ -73,12 +73,12 @@ fn bad_requests_are_refused_and_change_nothing() {
 
 #[test]
 fn offsets_are_for_members_in_their_epoch() {
-    let mut rig = Rig::new(&[("a", 1)]);
+    let mut rig = ModernRig::new(&[("a", 1)]);
     let kind = |result: Result<(), GroupError>| result.map_err(|error| error.kind);
     // The group has no members, so tools may commit.
     assert_eq!(kind(rig.group.state().check_commit("", -1, Some(9))), Ok(()));
     rig.join("one", &["a"]);
-    let commit = |rig: &Rig, member, epoch, version| {
+    let commit = |rig: &ModernRig, member, epoch, version| {
         kind(rig.group.state().check_commit(member, epoch, version))
     };
     assert_eq!(commit(&rig, "", -1, Some(9)), Err(ErrorKind::UnknownMemberId));

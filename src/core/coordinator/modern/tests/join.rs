@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn the_first_member_gets_everything_at_once() {
-    let mut rig = Rig::new(&[("a", 3), ("b", 1)]);
+    let mut rig = ModernRig::new(&[("a", 3), ("b", 1)]);
     assert_eq!(rig.state(), GroupState::Empty);
     let answer = rig.join("one", &["b", "a", "not-there"]);
     assert_eq!((answer.member_epoch, answer.heartbeat_interval), (1, Duration::from_secs(5)));
@@ -19,7 +19,7 @@ fn the_first_member_gets_everything_at_once() {
 
 #[test]
 fn a_second_member_takes_over_what_the_first_gives_up() {
-    let mut rig = Rig::new(&[("a", 4)]);
+    let mut rig = ModernRig::new(&[("a", 4)]);
     rig.join("one", &["a"]);
     // Each member's target is one half, but the second one's half isn't free yet.
     let two = rig.join("two", &["a"]);
@@ -41,7 +41,7 @@ fn a_second_member_takes_over_what_the_first_gives_up() {
 
 #[test]
 fn half_of_what_was_given_up_is_not_enough() {
-    let mut rig = Rig::new(&[("a", 4)]);
+    let mut rig = ModernRig::new(&[("a", 4)]);
     rig.join("one", &["a"]);
     rig.join("two", &["a"]);
     rig.stays("one", 1);
@@ -53,7 +53,7 @@ fn half_of_what_was_given_up_is_not_enough() {
 
 #[test]
 fn who_leaves_hands_over_at_once() {
-    let mut rig = Rig::new(&[("a", 2)]);
+    let mut rig = ModernRig::new(&[("a", 2)]);
     rig.join("one", &["a"]);
     rig.join("two", &["a"]);
     let left = rig.beat(leaving("one")).expect("it may leave");
@@ -68,7 +68,7 @@ fn who_leaves_hands_over_at_once() {
 
 #[test]
 fn an_epoch_can_be_overtaken_by_the_next() {
-    let mut rig = Rig::new(&[("a", 6)]);
+    let mut rig = ModernRig::new(&[("a", 6)]);
     rig.join("one", &["a"]);
     rig.join("two", &["a"]);
     rig.stays("one", 1);
@@ -88,7 +88,7 @@ fn an_epoch_can_be_overtaken_by_the_next() {
 
 #[test]
 fn a_full_group_takes_nobody_else() {
-    let mut rig = Rig::new(&[("a", 2)]);
+    let mut rig = ModernRig::new(&[("a", 2)]);
     rig.settings.max_size = 1;
     rig.join("one", &["a"]);
     assert_eq!(rig.refused(joining("two", &["a"])), ErrorKind::GroupMaxSizeReached);
@@ -97,7 +97,7 @@ fn a_full_group_takes_nobody_else() {
 
 #[test]
 fn a_group_is_described_as_it_is() {
-    let mut rig = Rig::new(&[("a", 2)]);
+    let mut rig = ModernRig::new(&[("a", 2)]);
     let request = Heartbeat {
         rack_id: Some("r"),
         server_assignor: Some("range"),

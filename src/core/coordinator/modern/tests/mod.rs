@@ -1,7 +1,7 @@
 //! Tests of consumer groups: scenarios, and properties that must hold for random requests.
 //!
-//! All tests use a [`Rig`]. It has the leader's group and a replica, which gets every batch as
-//! bytes and must always have the same state.
+//! All tests use a [`ModernRig`]. It has the leader's group and a replica, which gets every batch
+//! as bytes and must always have the same state.
 
 mod assignors;
 mod crowds;
@@ -23,23 +23,23 @@ use crate::coordinator::tests::Catalog;
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::time::Time;
 
-struct Rig {
+struct ModernRig {
     group: ConsumerGroup,
     replica: ModernState,
     catalog: Catalog,
-    settings: Settings,
+    settings: ModernSettings,
     now: Time,
     batches: usize,
 }
 
-impl Rig {
+impl ModernRig {
     /// A group with these topics. The first one has id 1, and so on.
-    fn new(topics: &[(&str, i32)]) -> Rig {
-        let mut rig = Rig {
+    fn new(topics: &[(&str, i32)]) -> ModernRig {
+        let mut rig = ModernRig {
             group: ConsumerGroup::new(),
             replica: ModernState::default(),
             catalog: Catalog::default(),
-            settings: Settings::default(),
+            settings: ModernSettings::default(),
             now: Time(1),
             batches: 0,
         };
@@ -49,7 +49,7 @@ impl Rig {
         rig
     }
 
-    fn call<T>(&mut self, call: impl FnOnce(&mut ConsumerGroup, &Env<'_>) -> Outcome<T>) -> T {
+    fn call<T>(&mut self, call: impl FnOnce(&mut ConsumerGroup, &Env<'_>) -> CallOutcome<T>) -> T {
         let env = Env { now: self.now, topics: &self.catalog, settings: &self.settings };
         let outcome = call(&mut self.group, &env);
         self.replicate(&outcome.records);
@@ -95,7 +95,7 @@ impl Rig {
         self.call(|group, env| group.classic_join(&request, env)).map_err(|error| error.kind)
     }
 
-    fn classic_sync(&mut self, id: &str, generation: i32) -> Result<Partitions, ErrorKind> {
+    fn classic_sync(&mut self, id: &str, generation: i32) -> Result<PartitionSet, ErrorKind> {
         let answer = self.call(|group, env| group.classic_sync(id, None, generation, env));
         answer.map_err(|error| error.kind)
     }
@@ -132,7 +132,7 @@ fn joining<'a>(member: &'a str, topics: &[&'a str]) -> Heartbeat<'a> {
     Heartbeat {
         rebalance_timeout_ms: Some(60_000),
         subscribed_topic_names: Some(topics.to_vec()),
-        owned: Some(Partitions::EMPTY),
+        owned: Some(PartitionSet::EMPTY),
         ..staying(member, 0)
     }
 }
@@ -153,7 +153,7 @@ fn leaving(member: &str) -> Heartbeat<'_> {
 
 /// Parses partitions: "1:0-2 2:5" are partitions 0 to 2 of the topic with id 1, and 5 of the one
 /// with id 2.
-fn parts(text: &str) -> Partitions {
+fn parts(text: &str) -> PartitionSet {
     let number = |text: &str| text.parse::<i32>().expect("a number");
     let each = text.split_whitespace().flat_map(|word| {
         let (topic, range) = word.split_once(':').expect("topic:partitions");

@@ -11,7 +11,7 @@ use super::*;
 
 /// A consumer.
 #[derive(Clone, Debug, Default)]
-struct Client {
+struct ModernConsumer {
     /// The number of the process. Each start gets another member id.
     life: usize,
     alive: bool,
@@ -20,16 +20,16 @@ struct Client {
     /// The member epoch, or 0 if the client must join.
     epoch: i32,
     /// The partitions that it uses now.
-    owned: Partitions,
+    owned: PartitionSet,
     /// The partitions that it was told to use.
-    told: Partitions,
+    told: PartitionSet,
     /// Whether the consumer's last heartbeat got no answer, so that the next one must have all
     /// fields.
     unsure: bool,
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum ModernAction {
     /// Sends a heartbeat, whose answer may be lost.
     Beat {
         client: usize,
@@ -53,73 +53,73 @@ enum Step {
 
 const CLIENTS: usize = 5;
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = ModernAction> {
     let client = || 0..CLIENTS;
     prop_oneof![
         12 => (client(), prop::bool::weighted(0.2))
-            .prop_map(|(client, lost)| Step::Beat { client, lost }),
-        8 => client().prop_map(Step::Obey),
-        4 => client().prop_map(Step::Start),
+            .prop_map(|(client, lost)| ModernAction::Beat { client, lost }),
+        8 => client().prop_map(ModernAction::Obey),
+        4 => client().prop_map(ModernAction::Start),
         1 => (client(), any::<bool>())
-            .prop_map(|(client, for_a_while)| Step::Leave { client, for_a_while }),
-        1 => client().prop_map(Step::Die),
-        2 => (1..25u64).prop_map(Step::Wait),
-        1 => Just(Step::Grow),
-        1 => Just(Step::DeleteOrMake),
-        1 => Just(Step::FailOver),
+            .prop_map(|(client, for_a_while)| ModernAction::Leave { client, for_a_while }),
+        1 => client().prop_map(ModernAction::Die),
+        2 => (1..25u64).prop_map(ModernAction::Wait),
+        1 => Just(ModernAction::Grow),
+        1 => Just(ModernAction::DeleteOrMake),
+        1 => Just(ModernAction::FailOver),
     ]
 }
 
-struct World {
-    rig: Rig,
-    clients: Vec<Client>,
+struct ModernWorld {
+    rig: ModernRig,
+    clients: Vec<ModernConsumer>,
     partitions: i32,
     has_b: bool,
     topic_id: u8,
 }
 
-impl World {
-    fn new() -> World {
-        let rig = Rig::new(&[("a", 3), ("b", 4)]);
-        let client = |number: usize| Client {
+impl ModernWorld {
+    fn new() -> ModernWorld {
+        let rig = ModernRig::new(&[("a", 3), ("b", 4)]);
+        let client = |number: usize| ModernConsumer {
             instance: (number >= 3).then(|| format!("instance-{number}")),
-            ..Client::default()
+            ..ModernConsumer::default()
         };
         let clients = (0..CLIENTS).map(client).collect();
-        World { rig, clients, partitions: 3, has_b: true, topic_id: 2 }
+        ModernWorld { rig, clients, partitions: 3, has_b: true, topic_id: 2 }
     }
 
     fn id(&self, client: usize) -> String {
         format!("client-{client}-{}", self.clients[client].life)
     }
 
-    fn take(&mut self, step: &Step) {
+    fn take(&mut self, step: &ModernAction) {
         match *step {
-            Step::Beat { client, lost } => self.beat(client, lost),
-            Step::Obey(client) => {
+            ModernAction::Beat { client, lost } => self.beat(client, lost),
+            ModernAction::Obey(client) => {
                 let client = &mut self.clients[client];
                 client.owned = client.told.clone();
             }
-            Step::Start(client) => self.start(client),
-            Step::Leave { client, for_a_while } => self.leave(client, for_a_while),
+            ModernAction::Start(client) => self.start(client),
+            ModernAction::Leave { client, for_a_while } => self.leave(client, for_a_while),
             // A dead process uses no partitions.
-            Step::Die(client) => self.stop(client),
-            Step::Wait(seconds) => {
+            ModernAction::Die(client) => self.stop(client),
+            ModernAction::Wait(seconds) => {
                 self.rig.after(seconds);
             }
-            Step::Grow => {
+            ModernAction::Grow => {
                 self.partitions += 1;
                 self.rig.catalog.set("a", 1, self.partitions);
             }
-            Step::DeleteOrMake if self.has_b => {
+            ModernAction::DeleteOrMake if self.has_b => {
                 self.has_b = false;
                 self.rig.catalog.delete("b");
             }
-            Step::DeleteOrMake => {
+            ModernAction::DeleteOrMake => {
                 (self.has_b, self.topic_id) = (true, self.topic_id + 1);
                 self.rig.catalog.set("b", self.topic_id, 4);
             }
-            Step::FailOver => self.rig.fail_over(),
+            ModernAction::FailOver => self.rig.fail_over(),
         }
         self.check();
     }
@@ -132,7 +132,12 @@ impl World {
             return;
         }
         let instance = client.instance.take();
-        *client = Client { life: client.life + 1, alive: true, instance, ..Client::default() };
+        *client = ModernConsumer {
+            life: client.life + 1,
+            alive: true,
+            instance,
+            ..ModernConsumer::default()
+        };
     }
 
     fn stop(&mut self, client: usize) {
@@ -216,10 +221,10 @@ impl World {
         // Enough time passes to notice dead clients. The others send heartbeats all the time.
         for round in 0..40 {
             for client in 0..CLIENTS {
-                self.take(&Step::Beat { client, lost: false });
-                self.take(&Step::Obey(client));
+                self.take(&ModernAction::Beat { client, lost: false });
+                self.take(&ModernAction::Obey(client));
             }
-            self.take(&Step::Wait(if round < 20 { 5 } else { 1 }));
+            self.take(&ModernAction::Wait(if round < 20 { 5 } else { 1 }));
         }
     }
 
@@ -254,7 +259,7 @@ proptest! {
 
     #[test]
     fn no_partition_has_two_users(steps in prop::collection::vec(step(), 1..120)) {
-        let mut world = World::new();
+        let mut world = ModernWorld::new();
         for step in &steps {
             world.take(step);
         }

@@ -66,7 +66,7 @@ fn what_is_damaged_says_how() {
 
 #[test]
 fn a_snapshot_makes_the_same_state() {
-    let mut rig = Rig::new(&[("a", 5), ("b", 3)]);
+    let mut rig = ModernRig::new(&[("a", 5), ("b", 3)]);
     rig.join("one", &["a"]);
     rig.join("two", &["a", "b"]);
     rig.stays("one", 1);

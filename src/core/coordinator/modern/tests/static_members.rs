@@ -6,8 +6,8 @@ fn of<'a>(instance: &'a str, request: Heartbeat<'a>) -> Heartbeat<'a> {
     Heartbeat { instance_id: Some(instance), ..request }
 }
 
-fn two_members() -> Rig {
-    let mut rig = Rig::new(&[("a", 4)]);
+fn two_members() -> ModernRig {
+    let mut rig = ModernRig::new(&[("a", 4)]);
     rig.beat(of("i", joining("one", &["a"]))).expect("it may join");
     rig.join("two", &["a"]);
     rig.beat(of("i", staying("one", 1))).expect("it may stay");
@@ -63,7 +63,7 @@ fn while_it_is_there_nobody_takes_its_place() {
 
 #[test]
 fn away_while_it_was_to_give_up_it_has_given_up() {
-    let mut rig = Rig::new(&[("a", 2)]);
+    let mut rig = ModernRig::new(&[("a", 2)]);
     rig.beat(of("i", joining("one", &["a"]))).expect("it may join");
     rig.join("two", &["a"]);
     rig.beat(of("i", staying("one", 1))).expect("it is to give up one");

@@ -13,7 +13,7 @@ fn matching<'a>(member: &'a str, regex: &'a str) -> Heartbeat<'a> {
 
 #[test]
 fn other_topics_begin_an_epoch() {
-    let mut rig = Rig::new(&[("a", 2), ("b", 2)]);
+    let mut rig = ModernRig::new(&[("a", 2), ("b", 2)]);
     rig.join("one", &["a"]);
     let names = Some(vec!["a", "a", "b"]);
     let request = Heartbeat { subscribed_topic_names: names, ..staying("one", 1) };
@@ -27,7 +27,7 @@ fn other_topics_begin_an_epoch() {
 
 #[test]
 fn a_topic_grows() {
-    let mut rig = Rig::new(&[("a", 2)]);
+    let mut rig = ModernRig::new(&[("a", 2)]);
     rig.join("one", &["a"]);
     rig.catalog.set("a", 1, 3);
     let one = rig.stays("one", 1);
@@ -36,7 +36,7 @@ fn a_topic_grows() {
 
 #[test]
 fn a_topic_comes_late_goes_and_comes_back() {
-    let mut rig = Rig::new(&[]);
+    let mut rig = ModernRig::new(&[]);
     assert_eq!(rig.join("one", &["a"]).assignment, Some(parts("")));
     rig.catalog.set("a", 1, 2);
     assert_eq!(rig.stays("one", 1).assignment, Some(parts("1:0-1")));
@@ -50,7 +50,7 @@ fn a_topic_comes_late_goes_and_comes_back() {
 
 #[test]
 fn a_topic_nobody_wants_disturbs_nobody() {
-    let mut rig = Rig::new(&[("a", 1)]);
+    let mut rig = ModernRig::new(&[("a", 1)]);
     rig.join("one", &["a"]);
     let batches = rig.batches;
     rig.catalog.set("b", 2, 1);
@@ -60,7 +60,7 @@ fn a_topic_nobody_wants_disturbs_nobody() {
 
 #[test]
 fn an_expression_means_whole_names() {
-    let mut rig = Rig::new(&[("a1", 1), ("a2", 1), ("ba1", 1), ("a1b", 1)]);
+    let mut rig = ModernRig::new(&[("a1", 1), ("a2", 1), ("ba1", 1), ("a1b", 1)]);
     let one = rig.beat(matching("one", "a[0-9]|c")).expect("it may join");
     assert_eq!(one.assignment, Some(parts("1:0 2:0")));
     let one =
@@ -77,7 +77,7 @@ fn an_expression_means_whole_names() {
 
 #[test]
 fn an_expression_finds_new_topics_after_a_while() {
-    let mut rig = Rig::new(&[("a1", 1)]);
+    let mut rig = ModernRig::new(&[("a1", 1)]);
     rig.beat(matching("one", "a.*")).expect("it may join");
     rig.catalog.set("a2", 2, 1);
     assert_eq!(rig.stays("one", 1).assignment, None, "not at each change of the catalog");
@@ -94,7 +94,7 @@ fn an_expression_finds_new_topics_after_a_while() {
 
 #[test]
 fn expressions_that_are_none_or_explode_are_refused() {
-    let mut rig = Rig::new(&[("a", 1)]);
+    let mut rig = ModernRig::new(&[("a", 1)]);
     let long = "a".repeat(5000);
     let nested = "(".repeat(1000) + &")".repeat(1000);
     let bad = [
@@ -124,7 +124,7 @@ fn expressions_that_are_none_or_explode_are_refused() {
 
 #[test]
 fn a_group_takes_only_so_many_expressions() {
-    let mut rig = Rig::new(&[("a", 1)]);
+    let mut rig = ModernRig::new(&[("a", 1)]);
     for number in 0..hutong_protocol::limits::CONSUMER_GROUP_REGEXES_MAX {
         let (id, regex) = (format!("m{number}"), format!("a{{0,{}}}", number + 1));
         rig.beat(matching(&id, &regex)).expect("it may join");
@@ -135,7 +135,7 @@ fn a_group_takes_only_so_many_expressions() {
 
 #[test]
 fn an_expression_cannot_turn_unicode_on() {
-    let mut rig = Rig::new(&[("a1", 1), ("b", 1)]);
+    let mut rig = ModernRig::new(&[("a1", 1), ("b", 1)]);
     let wide = r"[\x00-\x{10FFFF}]";
     for regex in [format!("(?iu){wide}"), format!("a|((?iu:{wide}))+"), r"(?u)\pL".to_owned()] {
         let kind = rig.refused(matching("one", &regex));
@@ -147,7 +147,7 @@ fn an_expression_cannot_turn_unicode_on() {
 
 /// Subscribes among 200 topics. Returns how many heartbeats it takes until all are found.
 fn heartbeats_to_find_all(regex: &str) -> usize {
-    let mut rig = Rig::new(&[]);
+    let mut rig = ModernRig::new(&[]);
     for number in 1..=200u8 {
         let bits = u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         rig.catalog.set(&format!("{bits:064b}{bits:064b}{bits:064b}.{number}"), number, 1);

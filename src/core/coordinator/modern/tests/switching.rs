@@ -37,13 +37,13 @@ fn classic_member(id: &str, assigned: &str) -> SwitchedMember {
             .collect(),
         topics: vec!["a".to_owned()],
         assigned: parts(assigned),
-        claimed: Partitions::EMPTY,
+        claimed: PartitionSet::EMPTY,
     }
 }
 
 /// Two classic members in generation 5, and the group of the new protocol that they are in now.
-fn upgraded() -> (Rig, SwitchedGroup) {
-    let mut rig = Rig::new(&[("a", 4)]);
+fn upgraded() -> (ModernRig, SwitchedGroup) {
+    let mut rig = ModernRig::new(&[("a", 4)]);
     let classic = SwitchedGroup {
         generation: 5,
         protocol: Some("cooperative-sticky".to_owned()),
@@ -118,7 +118,7 @@ fn an_eager_member_gives_up_all_by_joining() {
 
 #[test]
 fn a_classic_member_waits_for_what_others_hold() {
-    let mut rig = Rig::new(&[("a", 2)]);
+    let mut rig = ModernRig::new(&[("a", 2)]);
     rig.join("new", &["a"]);
     let old = rig.classic_join(classic_join("old", "")).expect("it may");
     assert_eq!((old.generation, rig.classic_sync("old", 2)), (2, Ok(parts(""))));
@@ -182,7 +182,7 @@ fn protocols_must_fit() {
 
 #[test]
 fn a_static_member_comes_back_with_the_new_protocol() {
-    let mut rig = Rig::new(&[("a", 2)]);
+    let mut rig = ModernRig::new(&[("a", 2)]);
     let request =
         ClassicJoin { instance_id: Some("i"), has_no_id: true, ..classic_join("one", "") };
     let one = rig.classic_join(request.clone()).expect("it may");
@@ -202,7 +202,7 @@ fn a_static_member_comes_back_with_the_new_protocol() {
 
 #[test]
 fn what_two_were_given_only_one_has() {
-    let rig = Rig::new(&[("a", 2)]);
+    let rig = ModernRig::new(&[("a", 2)]);
     let members = vec![classic_member("one", "1:0-1"), classic_member("two", "1:1")];
     let classic = SwitchedGroup { generation: 1, protocol: None, members, names_unknown: false };
     let env = Env { now: rig.now, topics: &rig.catalog, settings: &rig.settings };

@@ -3,8 +3,8 @@
 use super::*;
 
 /// Member "one" was just told to release one of two partitions, and has 10 seconds for that.
-fn told_to_give_up() -> Rig {
-    let mut rig = Rig::new(&[("a", 2)]);
+fn told_to_give_up() -> ModernRig {
+    let mut rig = ModernRig::new(&[("a", 2)]);
     let request = Heartbeat { rebalance_timeout_ms: Some(10_000), ..joining("one", &["a"]) };
     rig.beat(request).expect("it may join");
     rig.join("two", &["a"]);
@@ -14,7 +14,7 @@ fn told_to_give_up() -> Rig {
 
 #[test]
 fn who_is_silent_for_a_session_is_removed() {
-    let mut rig = Rig::new(&[("a", 2)]);
+    let mut rig = ModernRig::new(&[("a", 2)]);
     rig.join("one", &["a"]);
     assert_eq!(rig.after(30), []);
     rig.join("two", &["a"]);
@@ -48,7 +48,7 @@ fn who_gives_up_in_time_is_not() {
 
 #[test]
 fn the_deadline_is_never_later_than_what_is_due() {
-    let mut rig = Rig::new(&[("a", 2)]);
+    let mut rig = ModernRig::new(&[("a", 2)]);
     assert_eq!(rig.group.next_deadline(), Time::NEVER);
     rig.join("one", &["a"]);
     let session = Duration::from_secs(45);
@@ -65,7 +65,7 @@ fn the_deadline_is_never_later_than_what_is_due() {
 
 #[test]
 fn a_new_leader_goes_on_where_the_old_one_was() {
-    let mut rig = Rig::new(&[("a", 4)]);
+    let mut rig = ModernRig::new(&[("a", 4)]);
     rig.join("one", &["a"]);
     rig.join("two", &["a"]);
     rig.stays("one", 1);
@@ -91,7 +91,7 @@ fn a_new_leader_gives_up_who_does_not_give_up() {
 
 #[test]
 fn a_topic_that_changed_during_the_fail_over_is_noticed() {
-    let mut rig = Rig::new(&[("a", 1), ("b", 1)]);
+    let mut rig = ModernRig::new(&[("a", 1), ("b", 1)]);
     rig.join("one", &["a"]);
     rig.fail_over();
     rig.catalog.set("b", 2, 5);

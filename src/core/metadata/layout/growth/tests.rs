@@ -10,13 +10,13 @@ use super::*;
 use hutong_protocol::model::ids::shard_of_group;
 
 /// All nodes run with this many shards and this room.
-fn running(layout: &Layout, shards: u16, room: Room) -> Circumstances {
-    let nodes = layout.staying().map(|id| (id, Seen::Running { shards, room })).collect();
+fn running(layout: &Layout, shards: u16, room: JournalRoom) -> Circumstances {
+    let nodes = layout.staying().map(|id| (id, SeenNode::Running { shards, room })).collect();
     Circumstances { is_allowed: true, journals: None, nodes }
 }
 
 /// The layout once the nodes' shards are recorded, and the cluster adds no more groups.
-fn at_rest(layout: &Layout, shards: u16, room: Room, journals: Option<usize>) -> Layout {
+fn at_rest(layout: &Layout, shards: u16, room: JournalRoom, journals: Option<usize>) -> Layout {
     let noted = layout.with_shards(|_| Some(shards), true).filter(|_| layout.count_members() > 1);
     let mut layout = noted.unwrap_or(layout.clone());
     let given = Circumstances { journals, ..running(&layout, shards, room) };
@@ -28,7 +28,7 @@ fn at_rest(layout: &Layout, shards: u16, room: Room, journals: Option<usize>) ->
 }
 
 /// One node of 2 shards grows to this many nodes.
-fn grown(nodes: u32, shards: u16, room: Room, journals: Option<usize>) -> Layout {
+fn grown(nodes: u32, shards: u16, room: JournalRoom, journals: Option<usize>) -> Layout {
     let one = at_rest(&formed(2, 1), shards, room, journals);
     (2..=nodes).fold(one, |layout, id| at_rest(&add(&layout, id), shards, room, journals))
 }
@@ -44,7 +44,7 @@ fn leading_shards(layout: &Layout, shards: u16) -> usize {
 #[test]
 fn each_shard_of_a_grown_cluster_leads_new_partitions() {
     for (nodes, shards) in [(1, 4), (2, 4), (3, 1), (3, 4), (3, 16), (4, 4), (6, 2), (7, 8)] {
-        let layout = grown(nodes, shards, Room::default(), None);
+        let layout = grown(nodes, shards, JournalRoom::default(), None);
         let all = nodes as usize * usize::from(shards);
         assert_eq!(leading_shards(&layout, shards), all, "{nodes} x {shards}");
         assert_eq!(layout.groups.len(), all + usize::from(nodes > 1), "{nodes} x {shards}");
@@ -66,7 +66,7 @@ fn an_old_topic_is_led_by_as_many_nodes_as_can_be_after_each_growth() {
             }
             let seen = |id| Some((shards, rack(id)));
             layout = layout.with_facts(seen, true, || loads.clone()).unwrap();
-            let given = running(&layout, shards, Room::default());
+            let given = running(&layout, shards, JournalRoom::default());
             layout = layout.growth(&given, &loads).1.unwrap_or(layout);
             let old = layout.group_ids().filter(|group| loads.weighs(*group));
             let leaders = BTreeSet::from_iter(old.map(|group| layout.first(group)));
@@ -83,8 +83,8 @@ fn an_old_topic_is_led_by_as_many_nodes_as_can_be_after_each_growth() {
 
 #[test]
 fn slow_disks_get_only_the_groups_that_they_serve() {
-    let slow = Room { by_disk: Some(6), ..Room::default() };
-    for (room, journals) in [(slow, None), (Room::default(), Some(6))] {
+    let slow = JournalRoom { by_disk: Some(6), ..JournalRoom::default() };
+    for (room, journals) in [(slow, None), (JournalRoom::default(), Some(6))] {
         let counts = [1, 3, 4, 6].map(|nodes| grown(nodes, 16, room, journals).groups.len());
         assert_eq!(counts, [6, 1 + 6, 1 + 8, 1 + 12]);
     }
@@ -98,30 +98,33 @@ fn slow_disks_get_only_the_groups_that_they_serve() {
 
 #[test]
 fn memory_and_the_number_of_groups_are_limits() {
-    let small = Room { by_memory: Some(9), ..Room::default() };
+    let small = JournalRoom { by_memory: Some(9), ..JournalRoom::default() };
     let layout = grown(3, 4, small, None);
     assert_eq!((layout.groups.len(), leading_shards(&layout, 4)), (10, 9));
     let (supply, _) = layout.growth(&running(&layout, 4, small), Loads::NONE);
     assert!(supply.sentence().contains("node 1 has memory for only 9 journals"), "{supply:?}");
-    let large = at_rest(&formed(2, 3), 512, Room::default(), None);
+    let large = at_rest(&formed(2, 3), 512, JournalRoom::default(), None);
     assert_eq!(large.groups.len(), GROUPS_UNASKED_MAX as usize);
 }
 
 #[test]
 fn each_obstacle_is_named_and_adds_nothing() {
     let layout = formed(4, 3).with_shards(|_| Some(2), true).unwrap();
-    let free = running(&layout, 2, Room::default());
+    let free = running(&layout, 2, JournalRoom::default());
     assert_eq!(layout.growth(&free, Loads::NONE).1.unwrap().groups.len(), 7);
     let with = |seen| {
         let mut given = free.clone();
         given.nodes.insert(NodeId(2), seen);
         given
     };
-    let full = Room { lacks_space: true, ..Room::default() };
+    let full = JournalRoom { lacks_space: true, ..JournalRoom::default() };
     for (given, words) in [
-        (with(Seen::Down), "node 2 can't be reached"),
-        (with(Seen::Running { shards: 2, room: full }), "the disk of node 2 is too full"),
-        (with(Seen::Running { shards: 2, room: Room::FIXED }), "'hutong cluster add-groups 3'"),
+        (with(SeenNode::Down), "node 2 can't be reached"),
+        (with(SeenNode::Running { shards: 2, room: full }), "the disk of node 2 is too full"),
+        (
+            with(SeenNode::Running { shards: 2, room: JournalRoom::FIXED }),
+            "'hutong cluster add-groups 3'",
+        ),
         (Circumstances { is_allowed: false, ..free.clone() }, "hutong.raft.groups.auto is false"),
     ] {
         let (supply, next) = layout.growth(&given, Loads::NONE);
@@ -146,7 +149,7 @@ proptest! {
                 1 if layout.count_members() > 1 => layout = remove(&layout, first.0),
                 _ => shards = number,
             }
-            layout = at_rest(&layout, shards, Room::default(), None);
+            layout = at_rest(&layout, shards, JournalRoom::default(), None);
             let all = layout.count_members() * usize::from(shards);
             most = most.max(all);
             prop_assert!((all..=most + 1).contains(&layout.groups.len()));

@@ -31,12 +31,13 @@ use hutong_protocol::security::acl::{
 
 /// The error code and message for a refused ACL. Messages are short and static, because a response
 /// may repeat them many times.
-type Refusal = (ErrorCode, &'static str);
+type AclRefusal = (ErrorCode, &'static str);
 
-const UNKNOWN_CODE: Refusal =
+const UNKNOWN_CODE: AclRefusal =
     (ErrorCode::INVALID_REQUEST, "The type, pattern, operation or permission is unknown.");
-const TOO_MANY: Refusal = (ErrorCode::INVALID_REQUEST, "Too many ACLs for one request: split it.");
-const BAD_FIELD: Refusal = (ErrorCode::INVALID_REQUEST, "The field of a mirror can't be read.");
+const TOO_MANY: AclRefusal =
+    (ErrorCode::INVALID_REQUEST, "Too many ACLs for one request: split it.");
+const BAD_FIELD: AclRefusal = (ErrorCode::INVALID_REQUEST, "The field of a mirror can't be read.");
 const PENDING: i16 = ErrorCode::REQUEST_TIMED_OUT.code();
 
 /// Builds the ACL filter of a DescribeAcls or DeleteAcls message. It is a macro because the two
@@ -58,7 +59,7 @@ macro_rules! filter_of {
 }
 
 impl Admin<'_> {
-    fn may_use_acls(&self, tags: &BTreeMap<i32, Bytes>) -> Result<(), Refusal> {
+    fn may_use_acls(&self, tags: &BTreeMap<i32, Bytes>) -> Result<(), AclRefusal> {
         let is_on = self.control.catalog.access().authorizer;
         if !(is_on || tags.contains_key(&EVEN_IF_OFF_TAG) && self.rights().is_super()) {
             return Err((ErrorCode::SECURITY_DISABLED, "ACLs are off: 'hutong acl enable'"));
@@ -66,7 +67,7 @@ impl Admin<'_> {
         self.has_right()
     }
 
-    fn has_right(&self) -> Result<(), Refusal> {
+    fn has_right(&self) -> Result<(), AclRefusal> {
         let why = "This needs a right on the CLUSTER: DESCRIBE to list ACLs, ALTER to change them.";
         self.rights().cluster().map_err(|code| (code, why))
     }
@@ -190,11 +191,11 @@ pub(super) fn fill_deleted(response: &mut DeleteAclsResponse, outcome: &(i16, Op
     }
 }
 
-fn refused((code, why): Refusal) -> (i16, Option<StrBytes>) {
+fn refused((code, why): AclRefusal) -> (i16, Option<StrBytes>) {
     (code.code(), Some(StrBytes::from_static_str(why)))
 }
 
-fn acl_of(creation: &AclCreation) -> Result<Acl, Refusal> {
+fn acl_of(creation: &AclCreation) -> Result<Acl, AclRefusal> {
     let acl = Acl {
         principal: creation.principal.to_string(),
         kind: ResourceKind::from_code(creation.resource_type).ok_or(UNKNOWN_CODE)?,

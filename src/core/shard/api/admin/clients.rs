@@ -3,11 +3,11 @@
 use kafka_protocol::messages::{ApiKey, DescribeClusterResponse};
 
 use crate::metadata::DecodeError;
-use crate::shard::api::admin::{Admin, Refusal, text};
+use crate::shard::api::admin::{Admin, AdminRefusal, text};
 use crate::shard::boundary::request_ids::RequestContext;
-use crate::shard::clients::connections::{Flows, Listed};
+use crate::shard::clients::connections::{Flows, ListedClient};
 use hutong_protocol::kafka::client_fields::{
-    Client, ClientPage, Identity, TopicUse, WantedClients,
+    ClientIdentity, ClientPage, DescribedClient, TopicUse, WantedClients,
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::CLIENTS_PAGE_ITEMS;
@@ -32,7 +32,7 @@ impl Admin<'_> {
     fn page_of_clients(
         &self,
         wanted: Result<WantedClients, DecodeError>,
-    ) -> Result<ClientPage, Refusal> {
+    ) -> Result<ClientPage, AdminRefusal> {
         // DescribeCluster itself needs no right. The list of clients needs the same right as the
         // list of users.
         let rights = self.rights().for_api(ApiKey::DescribeUserScramCredentials);
@@ -54,7 +54,11 @@ impl Admin<'_> {
     }
 
     /// Describes a client. `None` if it doesn't match the filter, or has yet to log in.
-    fn describe_client(&self, listed: &Listed<'_>, wanted: &WantedClients) -> Option<Client> {
+    fn describe_client(
+        &self,
+        listed: &ListedClient<'_>,
+        wanted: &WantedClients,
+    ) -> Option<DescribedClient> {
         let activity = listed.activity;
         let user = match listed.connection {
             Some(connection) => self.sessions.known_client(connection)?.user(),
@@ -67,8 +71,8 @@ impl Admin<'_> {
             [&activity.writes, &activity.reads].map(|flows| self.describe_flows(flows, wanted));
         let has_more_topics = activity.writes.lacks_some || activity.reads.lacks_some;
         let may_use_topic = !writes.is_empty() || !reads.is_empty() || has_more_topics;
-        (wanted.topic.is_none() || may_use_topic).then(|| Client {
-            identity: Identity { user: user.to_owned(), ..activity.identity.clone() },
+        (wanted.topic.is_none() || may_use_topic).then(|| DescribedClient {
+            identity: ClientIdentity { user: user.to_owned(), ..activity.identity.clone() },
             connections: listed.connection.is_some().into(),
             writes,
             reads,

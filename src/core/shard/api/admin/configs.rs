@@ -19,10 +19,12 @@ use kafka_protocol::protocol::StrBytes;
 use crate::metadata::access::{AccessChange, settings};
 use crate::metadata::setting::SETTING_NAME_BYTES_MAX;
 use crate::metadata::{
-    Asked, BalanceConfig, BrokerFacts, Command, ConfigChange, ConfigKind, ConfigSource,
-    DescribedConfig, Topic, TopicConfig, default_of_all,
+    BalanceConfig, BrokerFacts, Command, ConfigChange, ConfigKind, ConfigSource, DescribedConfig,
+    RequestedChanges, Topic, TopicConfig, default_of_all,
 };
-use crate::shard::api::admin::{Admin, Refusal, Response, each_once, named_twice, split, text};
+use crate::shard::api::admin::{
+    Admin, AdminRefusal, Response, each_once, named_twice, split, text,
+};
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::admin_fields::{LOSSES_TAG, ONLY_SET_TAG};
@@ -43,7 +45,7 @@ const GROUP: i8 = 32;
 const SET: i8 = 0;
 
 /// The name of a setting and its change, unless that is invalid.
-type Change = Result<(String, ConfigChange), Refusal>;
+type SettingChange = Result<(String, ConfigChange), AdminRefusal>;
 
 impl Admin<'_> {
     /// Answers a DescribeConfigs request.
@@ -138,7 +140,7 @@ impl Admin<'_> {
     }
 
     /// Checks the request's right on a resource. This comes before the resource is looked up.
-    fn may_use(&self, kind: i8, name: &str) -> Result<(), Refusal> {
+    fn may_use(&self, kind: i8, name: &str) -> Result<(), AdminRefusal> {
         let allowed = match kind {
             TOPIC => self.rights().topic(name),
             GROUP => self.rights().group(name),
@@ -147,7 +149,11 @@ impl Admin<'_> {
         self.allowed(allowed)
     }
 
-    fn describe_resource(&self, kind: i8, name: &str) -> Result<Vec<DescribedConfig>, Refusal> {
+    fn describe_resource(
+        &self,
+        kind: i8,
+        name: &str,
+    ) -> Result<Vec<DescribedConfig>, AdminRefusal> {
         self.may_use(kind, name)?;
         match kind {
             TOPIC => {
@@ -198,7 +204,7 @@ impl Admin<'_> {
         }
     }
 
-    fn topic_named(&self, name: &str) -> Result<&Topic, Refusal> {
+    fn topic_named(&self, name: &str) -> Result<&Topic, AdminRefusal> {
         self.control.catalog.topic(name.as_bytes()).ok_or_else(|| {
             let code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
             (code, format!("there is no topic '{name}'"))
@@ -207,7 +213,7 @@ impl Admin<'_> {
 
     /// Checks the name of a broker. Brokers' settings belong to the whole cluster, so any broker's
     /// name is accepted, and also no name.
-    fn check_broker(&self, name: &str) -> Result<(), Refusal> {
+    fn check_broker(&self, name: &str) -> Result<(), AdminRefusal> {
         let known = |id: i32| self.cluster.broker_ids().any(|broker| broker == id);
         if name.is_empty() || name.parse().is_ok_and(known) {
             return Ok(());
@@ -272,7 +278,7 @@ impl Admin<'_> {
     /// name and its changes. With `replaces`, the settings that aren't named are reset.
     fn alter_all<'a>(
         &mut self,
-        resources: impl Iterator<Item = (i8, &'a StrBytes, impl Iterator<Item = Change>)>,
+        resources: impl Iterator<Item = (i8, &'a StrBytes, impl Iterator<Item = SettingChange>)>,
         replaces: bool,
     ) -> (Vec<AlterConfigsResourceResponse>, Vec<Option<Command>>) {
         let resources = each_once(resources, |&(kind, name, _)| (kind, name.as_str()));
@@ -299,9 +305,9 @@ impl Admin<'_> {
         &mut self,
         kind: i8,
         name: &str,
-        changes: impl Iterator<Item = Change>,
+        changes: impl Iterator<Item = SettingChange>,
         replace_all: bool,
-    ) -> Result<Option<Command>, Refusal> {
+    ) -> Result<Option<Command>, AdminRefusal> {
         self.may_use(kind, name)?;
         let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
         let asked = match kind {
@@ -309,7 +315,7 @@ impl Admin<'_> {
                 let (own, blank) = (&self.topic_named(name)?.config, TopicConfig::default());
                 let config = if replace_all { &blank } else { own };
                 let all = self.control.catalog.for_all_topics();
-                Asked::of_topic(config, changes, all).and_then(|asked| {
+                RequestedChanges::of_topic(config, changes, all).and_then(|asked| {
                     if self.config.bucket != BucketState::None {
                         own.check_tiering(&own.changed(&asked.changes, replace_all, all)?)?;
                     }
@@ -321,15 +327,15 @@ impl Admin<'_> {
                 if let Some(change) = self.access_change(&mut changes)? {
                     return Ok(Some(Command::Access(change)));
                 }
-                Asked::of_brokers(changes)
+                RequestedChanges::of_brokers(changes)
             }
             GROUP => {
                 check_group(name)?;
-                Asked::of_group(changes)
+                RequestedChanges::of_group(changes)
             }
             kind => return Err(unknown_kind(kind)),
         };
-        let Asked { changes, without_effect } =
+        let RequestedChanges { changes, without_effect } =
             asked.map_err(|error| (ErrorCode::INVALID_CONFIG, error.0))?;
         self.log_without_effect(&without_effect);
         if changes.is_empty() && !replace_all {
@@ -349,7 +355,7 @@ impl Admin<'_> {
     fn access_change(
         &self,
         changes: &mut Vec<(String, ConfigChange)>,
-    ) -> Result<Option<AccessChange>, Refusal> {
+    ) -> Result<Option<AccessChange>, AdminRefusal> {
         let catalog = &self.control.catalog;
         if !changes.iter().all(|(name, _)| settings::is_access_setting(name)) {
             // With AlterConfigs, tools repeat all settings that they want to keep. So ACL settings
@@ -388,7 +394,7 @@ impl Admin<'_> {
     }
 }
 
-fn check_group(name: &str) -> Result<(), Refusal> {
+fn check_group(name: &str) -> Result<(), AdminRefusal> {
     match name {
         "" => Err((ErrorCode::INVALID_REQUEST, "a group must be named".to_owned())),
         _ => Ok(()),
@@ -401,7 +407,7 @@ pub(super) fn no_value(name: &str) -> String {
     format!("Null value not supported for configuration {name:?}: give it a value or leave it out")
 }
 
-fn config_change(operation: i8, name: &str, value: Option<&str>) -> Change {
+fn config_change(operation: i8, name: &str, value: Option<&str>) -> SettingChange {
     let missing = || (ErrorCode::INVALID_REQUEST, no_value(name));
     let value = value.map(str::to_owned);
     let change = match operation {
@@ -417,7 +423,7 @@ fn config_change(operation: i8, name: &str, value: Option<&str>) -> Change {
     Ok((name.to_owned(), change?))
 }
 
-fn unknown_kind(kind: i8) -> Refusal {
+fn unknown_kind(kind: i8) -> AdminRefusal {
     let why = format!(
         "resources of kind {kind} have no settings here: topics (2), brokers (4) and groups (32) do"
     );

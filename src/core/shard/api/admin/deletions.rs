@@ -44,11 +44,11 @@ pub(super) type Deletions = BTreeMap<usize, Deletion>;
 pub(super) struct Deletion {
     /// The Raft groups of those partitions.
     groups: Vec<RaftGroupId>,
-    step: Step,
+    step: DeletionStage,
 }
 
 #[derive(Debug)]
-enum Step {
+enum DeletionStage {
     /// The command isn't proposed yet. `author` is the client, for the audit log.
     Held {
         command: Command,
@@ -58,13 +58,13 @@ enum Step {
     /// The topic is deleted, and `answer` waits until the nodes know that.
     Applied {
         answer: DeletableTopicResult,
-        goal: Option<Goal>,
+        goal: Option<CatalogGoal>,
     },
 }
 
 /// The version of the catalog that the nodes must reach, and since when the answer waits for that.
 #[derive(Clone, Copy, Debug)]
-struct Goal {
+struct CatalogGoal {
     version: u64,
     since: Time,
 }
@@ -108,12 +108,12 @@ impl AdminRequests {
         id: usize,
         part: usize,
         groups: Vec<RaftGroupId>,
-        goal: Option<Goal>,
+        goal: Option<CatalogGoal>,
     ) {
         let Some(entry) = self.entry_mut(id, part) else { return };
         let answer = entry.clone();
         entry.error_code = ErrorCode::REQUEST_TIMED_OUT.code();
-        let step = Step::Applied { answer, goal };
+        let step = DeletionStage::Applied { answer, goal };
         self.deletions.entry(id).or_default().insert(part, Deletion { groups, step });
     }
 
@@ -121,7 +121,8 @@ impl AdminRequests {
     /// client, REQUEST_TIMED_OUT means that the deletion has begun. librdkafka reports a success.
     fn refuse_held(&mut self, id: usize) {
         let deletions = self.deletions.get(&id).into_iter().flatten();
-        let held = deletions.filter(|(_, deletion)| matches!(deletion.step, Step::Held { .. }));
+        let held =
+            deletions.filter(|(_, deletion)| matches!(deletion.step, DeletionStage::Held { .. }));
         for part in Vec::from_iter(held.map(|(part, _)| *part)) {
             if let Some(entry) = self.entry_mut(id, part) {
                 entry.error_code = ErrorCode::BROKER_NOT_AVAILABLE.code();
@@ -160,7 +161,7 @@ impl Admin<'_> {
         }
         for Repeated { part, groups, version } in repeated {
             self.requests.requests.entry(id).and_modify(|request| request.missing += 1);
-            let goal = Goal { version, since: self.now.time };
+            let goal = CatalogGoal { version, since: self.now.time };
             self.requests.hold_answer(id, part, groups, Some(goal));
         }
         self.poll_deletions_of(id);
@@ -176,7 +177,7 @@ impl Admin<'_> {
         if groups.is_empty() {
             return self.propose_part(id, part, command);
         }
-        let step = Step::Held { command, author: self.control.changes.author.clone() };
+        let step = DeletionStage::Held { command, author: self.control.changes.author.clone() };
         self.requests.deletions.entry(id).or_default().insert(part, Deletion { groups, step });
     }
 
@@ -223,30 +224,32 @@ impl Admin<'_> {
     fn advance_deletion(&mut self, id: usize, part: usize, deletion: Deletion) -> Option<Deletion> {
         let Deletion { mut groups, step } = deletion;
         let step = match step {
-            Step::Held { mut command, author } => match silent_holder(self.cluster, &groups) {
-                Some(node) => {
-                    self.explain_wait(id, part, not_deleted(node));
-                    Step::Held { command, author }
-                }
-                None => {
-                    // Partitions and leaders may have changed during the wait.
-                    groups = self.groups_at_risk_by(&command);
-                    if let Command::DeleteTopic { terms, .. }
-                    | Command::Trash(TrashChange::Put { terms, .. }) = &mut command
-                    {
-                        *terms = self.cluster.terms();
+            DeletionStage::Held { mut command, author } => {
+                match silent_holder(self.cluster, &groups) {
+                    Some(node) => {
+                        self.explain_wait(id, part, not_deleted(node));
+                        DeletionStage::Held { command, author }
                     }
-                    self.requests.entry_mut(id, part)?.error_message = None;
-                    let before = std::mem::replace(&mut self.control.changes.author, author);
-                    self.propose_part(id, part, command);
-                    self.control.changes.author = before;
-                    Step::Proposed
+                    None => {
+                        // Partitions and leaders may have changed during the wait.
+                        groups = self.groups_at_risk_by(&command);
+                        if let Command::DeleteTopic { terms, .. }
+                        | Command::Trash(TrashChange::Put { terms, .. }) = &mut command
+                        {
+                            *terms = self.cluster.terms();
+                        }
+                        self.requests.entry_mut(id, part)?.error_message = None;
+                        let before = std::mem::replace(&mut self.control.changes.author, author);
+                        self.propose_part(id, part, command);
+                        self.control.changes.author = before;
+                        DeletionStage::Proposed
+                    }
                 }
-            },
-            Step::Proposed => Step::Proposed,
-            Step::Applied { answer, goal } => {
+            }
+            DeletionStage::Proposed => DeletionStage::Proposed,
+            DeletionStage::Applied { answer, goal } => {
                 let version = self.control.catalog.version;
-                let goal = goal.unwrap_or(Goal { version, since: self.now.time });
+                let goal = goal.unwrap_or(CatalogGoal { version, since: self.now.time });
                 let Some(node) = uninformed_holder(self.cluster, &groups, goal, self.now.time)
                 else {
                     *self.requests.entry_mut(id, part)? = answer;
@@ -254,7 +257,7 @@ impl Admin<'_> {
                     return None;
                 };
                 self.explain_wait(id, part, not_confirmed(node));
-                Step::Applied { answer, goal: Some(goal) }
+                DeletionStage::Applied { answer, goal: Some(goal) }
             }
         };
         Some(Deletion { groups, step })
@@ -316,7 +319,7 @@ fn silent_holder(cluster: &ClusterView, groups: &[RaftGroupId]) -> Option<NodeId
 fn uninformed_holder(
     cluster: &ClusterView,
     groups: &[RaftGroupId],
-    goal: Goal,
+    goal: CatalogGoal,
     now: Time,
 ) -> Option<NodeId> {
     let has_heard = now.since(goal.since) >= HEARD_AFTER;

@@ -23,7 +23,7 @@ use crate::metadata::{CatalogError, PartitionPlacement, Topic};
 use crate::shard::api::admin::{Admin, error_code, text};
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::cluster::catalog_control::CommandWaiter;
-use crate::shard::cluster::view::replicas::{Naming, Replica};
+use crate::shard::cluster::view::replicas::{Naming, ReplicaBroker};
 use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
 use hutong_protocol::kafka::api::{
     add_transaction_version, api_versions_response, is_valid_software_name,
@@ -77,7 +77,7 @@ struct ToldLeader {
 
 /// The facts about a client on which the description of a partition depends.
 #[derive(Clone, Copy)]
-struct Asker {
+struct DescribingClient {
     /// The client's listener.
     listener: ListenerId,
     /// The error for a partition whose leader doesn't have the client's listener.
@@ -121,7 +121,7 @@ impl Admin<'_> {
         // follower in its rack, and only goes to one that is listed.
         let naming = if self.cluster.has_racks() { Naming::AsRun } else { Naming::AsAssigned };
         let reads_tags = request.unknown_tagged_fields.contains_key(&REASSIGNMENT_TAG);
-        let asker = Asker { listener, unreached, naming, reads_tags };
+        let asker = DescribingClient { listener, unreached, naming, reads_tags };
         let named = match &request.topics {
             // In version 0 an empty list asks for all topics. In later versions a missing list
             // does.
@@ -313,7 +313,7 @@ impl Admin<'_> {
         &self,
         topics: &[MetadataResponseTopic],
         version: i16,
-        asker: Asker,
+        asker: DescribingClient,
     ) -> EncodedTopics {
         let (catalog, mut encoded) = (&self.control.catalog, EncodedTopics::new(version));
         // Most partitions only differ from the others of their Raft group by their numbers, so
@@ -345,7 +345,7 @@ impl Admin<'_> {
     fn describe_partition(
         &self,
         placement: &PartitionPlacement,
-        asker: Asker,
+        asker: DescribingClient,
     ) -> MetadataResponsePartition {
         let ToldLeader { error, id: leader, epoch } = self.leader_of(placement, asker);
         let ToldReplicas { all: replicas, in_sync, offline, fields } =
@@ -360,7 +360,7 @@ impl Admin<'_> {
             .with_offline_replicas(offline)
     }
 
-    fn replicas_of(&self, placement: &PartitionPlacement, asker: Asker) -> ToldReplicas {
+    fn replicas_of(&self, placement: &PartitionPlacement, asker: DescribingClient) -> ToldReplicas {
         let cluster = self.cluster;
         let replicas = cluster.replicas(&self.control.catalog, placement, asker.naming);
         ToldReplicas {
@@ -374,7 +374,7 @@ impl Admin<'_> {
         }
     }
 
-    fn leader_of(&self, placement: &PartitionPlacement, asker: Asker) -> ToldLeader {
+    fn leader_of(&self, placement: &PartitionPlacement, asker: DescribingClient) -> ToldLeader {
         // As in Kafka, a partition without a leader keeps its epoch.
         let epoch =
             self.cluster.last_term(placement.group).map_or(-1, |term| placement.epoch(term));
@@ -462,7 +462,8 @@ impl Admin<'_> {
         let mut from = resumed.map_or(0, |at| usize::try_from(at.partition_index).unwrap_or(0));
         let listener = self.connections.listener(request_context.connection());
         let unreached = ErrorCode::LISTENER_NOT_FOUND;
-        let asker = Asker { listener, unreached, naming: Naming::AsAssigned, reads_tags: true };
+        let asker =
+            DescribingClient { listener, unreached, naming: Naming::AsAssigned, reads_tags: true };
         let asked = usize::try_from(request.response_partition_limit).unwrap_or(0).max(1);
         let mut room = asked.min(DESCRIBED_PARTITIONS_MAX);
         let mut response = DescribeTopicPartitionsResponse::default();
@@ -488,7 +489,7 @@ impl Admin<'_> {
         name: &str,
         from: usize,
         room: usize,
-        asker: Asker,
+        asker: DescribingClient,
     ) -> (DescribeTopicPartitionsResponseTopic, Option<i32>) {
         // This request can't say whether it wants the authorized operations, so the response always
         // has them.
@@ -535,7 +536,9 @@ fn named_topic(topic: &Topic) -> MetadataResponseTopic {
 }
 
 /// The brokers of these replicas.
-pub(super) fn broker_ids<'a>(replicas: impl IntoIterator<Item = &'a Replica>) -> Vec<BrokerId> {
+pub(super) fn broker_ids<'a>(
+    replicas: impl IntoIterator<Item = &'a ReplicaBroker>,
+) -> Vec<BrokerId> {
     replicas.into_iter().map(|replica| BrokerId(replica.broker)).collect()
 }
 

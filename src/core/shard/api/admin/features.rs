@@ -10,7 +10,7 @@ use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::metadata::Command;
-use crate::shard::api::admin::{Admin, Refusal, Response, each_once, named_twice, text};
+use crate::shard::api::admin::{Admin, AdminRefusal, Response, each_once, named_twice, text};
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::cluster::level::held_up;
@@ -27,7 +27,7 @@ const ONE_RESULT_FROM: i16 = 2;
 const UPGRADE: i8 = 1;
 
 /// The action that an update of a feature requires.
-enum Step {
+enum FeatureAction {
     Raise(FeatureLevel),
     Propose(Command),
 }
@@ -52,11 +52,11 @@ impl Admin<'_> {
             let step = match update.feature.as_str() {
                 _ if again => Err(named_twice()),
                 TRANSACTION_VERSION => self.asked_transaction_version(update),
-                _ => self.asked_level(update).map(|to| to.map(Step::Raise)),
+                _ => self.asked_level(update).map(|to| to.map(FeatureAction::Raise)),
             };
             let (code, message) = match step {
                 Ok(None) => (ErrorCode::NONE, None),
-                Ok(Some(Step::Raise(to))) if request.validate_only => {
+                Ok(Some(FeatureAction::Raise(to))) if request.validate_only => {
                     match held_up(self.config, &self.control.catalog, self.peers, to) {
                         None => (ErrorCode::NONE, None),
                         Some(why) => (ErrorCode::INVALID_UPDATE_VERSION, Some(text(&why))),
@@ -89,8 +89,8 @@ impl Admin<'_> {
         for (part, step) in wanted {
             let waiter = CommandWaiter::Admin { request: id, part };
             match step {
-                Step::Raise(to) => raise = Some((to, waiter)),
-                Step::Propose(command) => {
+                FeatureAction::Raise(to) => raise = Some((to, waiter)),
+                FeatureAction::Propose(command) => {
                     self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
                 }
             }
@@ -103,14 +103,16 @@ impl Admin<'_> {
     fn asked_transaction_version(
         &self,
         update: &FeatureUpdateKey,
-    ) -> Result<Option<Step>, Refusal> {
+    ) -> Result<Option<FeatureAction>, AdminRefusal> {
         let refused = |why: String| Err((ErrorCode::INVALID_UPDATE_VERSION, why));
         let (from, to) = (self.control.catalog.transaction_version(), update.max_version_level);
         let command = Command::SetTransactionVersion(to);
         match self.control.catalog.check(&command) {
             _ if to == from => Ok(None),
             Err(error) => refused(error.to_string()),
-            Ok(()) if (to > from) == is_upgrade(update) => Ok(Some(Step::Propose(command))),
+            Ok(()) if (to > from) == is_upgrade(update) => {
+                Ok(Some(FeatureAction::Propose(command)))
+            }
             Ok(()) => {
                 let way = if to > from { "an upgrade" } else { "a downgrade" };
                 refused(format!("{TRANSACTION_VERSION} is {from}: ask for {to} as {way}"))
@@ -119,7 +121,7 @@ impl Admin<'_> {
     }
 
     /// The feature level that an update asks for. `None` if the cluster has that level already.
-    fn asked_level(&self, update: &FeatureUpdateKey) -> Result<Option<FeatureLevel>, Refusal> {
+    fn asked_level(&self, update: &FeatureUpdateKey) -> Result<Option<FeatureLevel>, AdminRefusal> {
         let refused = |why: String| Err((ErrorCode::INVALID_UPDATE_VERSION, why));
         let (wanted, feature) = (update.max_version_level, update.feature.as_str());
         let (finalized, newest) = match feature {

@@ -20,7 +20,7 @@ use kafka_protocol::messages::describe_quorum_response::{
 use kafka_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use crate::replica::status::Member;
+use crate::replica::status::MemberStatus;
 use crate::shard::api::admin::{Admin, text};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
@@ -53,7 +53,7 @@ pub(crate) struct QuorumRequests {
 
 #[derive(Debug)]
 struct QuorumRequest {
-    asker: Asker,
+    asker: QuorumAsker,
     topics: Vec<TopicData>,
     /// How many shards and leaders haven't replied yet.
     missing: usize,
@@ -61,7 +61,7 @@ struct QuorumRequest {
 
 /// The client, shard or node that gets the answer to a request.
 #[derive(Clone, Copy, Debug)]
-enum Asker {
+enum QuorumAsker {
     Client(RequestContext),
     /// Another shard of this node, which knows the request by this number.
     Shard {
@@ -98,7 +98,7 @@ impl Admin<'_> {
                 .with_partitions(described.collect())
         });
         let topics = topics.collect();
-        self.complete_quorum(Asker::Client(request_context), topics, named);
+        self.complete_quorum(QuorumAsker::Client(request_context), topics, named);
     }
 
     /// Handles a question from another shard of this node about Raft groups that run on this shard.
@@ -106,14 +106,14 @@ impl Admin<'_> {
         let known = groups.iter().map(|group| self.describe_known(group.0 as i32)).collect();
         let topic = TopicData::default().with_topic_name(text(GROUPS_TOPIC).into());
         let topics = vec![topic.with_partitions(known)];
-        self.complete_quorum(Asker::Shard { shard, request }, topics, groups.iter().copied());
+        self.complete_quorum(QuorumAsker::Shard { shard, request }, topics, groups.iter().copied());
     }
 
     /// Asks other shards and the groups' leaders for better descriptions of these Raft groups than
     /// `topics` has. Answers at once if there is nobody to ask.
     fn complete_quorum(
         &mut self,
-        asker: Asker,
+        asker: QuorumAsker,
         topics: Vec<TopicData>,
         groups: impl IntoIterator<Item = RaftGroupId>,
     ) {
@@ -137,7 +137,7 @@ impl Admin<'_> {
         if missing == 0 {
             return self.answer_quorum(asker, topics);
         }
-        if let Asker::Client(request_context) = asker {
+        if let QuorumAsker::Client(request_context) = asker {
             self.connections.hold(request_context.id);
         }
         self.requests.quorum.next += 1;
@@ -183,10 +183,10 @@ impl Admin<'_> {
         }
     }
 
-    fn answer_quorum(&mut self, asker: Asker, topics: Vec<TopicData>) {
+    fn answer_quorum(&mut self, asker: QuorumAsker, topics: Vec<TopicData>) {
         let request_context = match asker {
-            Asker::Client(request_context) => request_context,
-            Asker::Shard { shard: to, request } => {
+            QuorumAsker::Client(request_context) => request_context,
+            QuorumAsker::Shard { shard: to, request } => {
                 let told = topics.into_iter().flat_map(|topic| topic.partitions).collect();
                 let message = ShardMessage::Quorum { request, told };
                 return self.outputs.push_back(Output::SendShard { to, message });
@@ -310,7 +310,7 @@ impl Admin<'_> {
 
     /// Describes another member of a group that this shard leads. If the member has all entries, it
     /// was caught up when it was last heard. If not, nobody knows when it last was.
-    fn describe_member(&self, group: RaftGroupId, member: Member, last: i64) -> ReplicaState {
+    fn describe_member(&self, group: RaftGroupId, member: MemberStatus, last: i64) -> ReplicaState {
         let matched = member.matched.map_or(UNKNOWN, |index| index.0 as i64);
         let heard = self.peers.last_heard(member.node);
         let ago = heard.map(|heard| self.now.time.since(heard).as_millis() as i64);

@@ -10,11 +10,11 @@ use kafka_protocol::messages::{
 
 use crate::metadata::access::AccessChange;
 use crate::metadata::access::quota::{
-    ENTITY_TYPES, Entity, Name, QuotaKey, Rate, canonical_address,
+    ENTITY_TYPES, Entity, EntityPart, QuotaKey, Rate, canonical_address,
 };
 use crate::metadata::{CatalogError, Command, TrashChange};
 use crate::shard::api::admin::{
-    Admin, Refusal, Response, each_once, named_twice, split, text, within_limit,
+    Admin, AdminRefusal, Response, each_once, named_twice, split, text, within_limit,
 };
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::connections::throttle_ms;
@@ -156,25 +156,25 @@ pub(super) fn knows_quota_error(response: &Response, version: i16) -> bool {
     }
 }
 
-fn invalid(why: &str) -> Refusal {
+fn invalid(why: &str) -> AdminRefusal {
     (ErrorCode::INVALID_REQUEST, why.to_owned())
 }
 
 /// Sets the user, client id or IP address of a quota's entity. Returns the index of that `kind` in
 /// `ENTITY_TYPES`.
-fn add_part(entity: &mut Entity, kind: &str, name: Option<&str>) -> Result<usize, Refusal> {
+fn add_part(entity: &mut Entity, kind: &str, name: Option<&str>) -> Result<usize, AdminRefusal> {
     let at = ENTITY_TYPES.iter().position(|known| *known == kind);
-    let at = at.filter(|at| entity.0[*at] == Name::Absent);
+    let at = at.filter(|at| entity.0[*at] == EntityPart::Absent);
     let at =
         at.ok_or_else(|| invalid("The entity types are user, client-id and ip, each once."))?;
-    entity.0[at] = name.map_or(Name::Default, |name| {
+    entity.0[at] = name.map_or(EntityPart::Default, |name| {
         let address = canonical_address(name).filter(|_| kind == "ip");
-        Name::Is(address.unwrap_or_else(|| name.to_owned()))
+        EntityPart::Is(address.unwrap_or_else(|| name.to_owned()))
     });
     Ok(at)
 }
 
-fn command_of(entry: &EntryData) -> Result<Command, Refusal> {
+fn command_of(entry: &EntryData) -> Result<Command, AdminRefusal> {
     let mut entity = Entity::default();
     for part in &entry.entity {
         add_part(&mut entity, &part.entity_type, part.entity_name.as_deref())?;
@@ -191,11 +191,13 @@ fn command_of(entry: &EntryData) -> Result<Command, Refusal> {
         let key = key.ok_or_else(|| invalid(&format!("The only quotas are {}.", known())))?;
         Ok((key, (!change.remove).then_some(Rate(change.value))))
     });
-    let rates = rates.collect::<Result<_, Refusal>>()?;
+    let rates = rates.collect::<Result<_, AdminRefusal>>()?;
     Ok(Command::Access(AccessChange::Quota { entity, rates }))
 }
 
-fn filter_of(request: &DescribeClientQuotasRequest) -> Result<impl Fn(&Entity) -> bool, Refusal> {
+fn filter_of(
+    request: &DescribeClientQuotasRequest,
+) -> Result<impl Fn(&Entity) -> bool, AdminRefusal> {
     let (mut wanted, mut any_name) = (Entity::default(), [false; 3]);
     for part in &request.components {
         let name = match (part.match_type, part._match.as_deref()) {
@@ -207,8 +209,8 @@ fn filter_of(request: &DescribeClientQuotasRequest) -> Result<impl Fn(&Entity) -
     }
     Ok(move |entity: &Entity| {
         entity.0.iter().zip(&wanted.0).zip(any_name).all(|((own, wanted), any)| match wanted {
-            Name::Absent if !request.strict => true,
-            _ if any => *own != Name::Absent,
+            EntityPart::Absent if !request.strict => true,
+            _ if any => *own != EntityPart::Absent,
             _ => own == wanted,
         })
     })
@@ -217,9 +219,9 @@ fn filter_of(request: &DescribeClientQuotasRequest) -> Result<impl Fn(&Entity) -
 fn describe_entity(entity: &Entity) -> described::EntryData {
     let parts = ENTITY_TYPES.iter().zip(&entity.0).filter_map(|(kind, name)| {
         let name = match name {
-            Name::Absent => return None,
-            Name::Default => None,
-            Name::Is(name) => Some(text(name)),
+            EntityPart::Absent => return None,
+            EntityPart::Default => None,
+            EntityPart::Is(name) => Some(text(name)),
         };
         Some(described::EntityData::default().with_entity_type(text(kind)).with_entity_name(name))
     });

@@ -19,16 +19,16 @@ use kafka_protocol::messages::{
 };
 
 use crate::metadata::{
-    Assignment, Command, Move, MoveChange, PartitionPlacement, Proposed, Target, Topic,
+    Assignment, Command, Move, MoveChange, MoveTarget, PartitionPlacement, Proposed, Topic,
 };
 use crate::shard::api::admin::describe::broker_ids;
-use crate::shard::api::admin::{Admin, Refusal, Response, split, text};
+use crate::shard::api::admin::{Admin, AdminRefusal, Response, split, text};
 use crate::shard::api::fetch::place;
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::cluster::view::replicas::Naming;
 use crate::shard::log::Log;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing, Progress};
+use hutong_protocol::kafka::move_fields::{ListedMove, Listing, MoveGoal, MoveProgress};
 use hutong_protocol::limits::MOVES_MAX;
 use hutong_protocol::model::ids::{RaftGroupId, ShardId};
 use hutong_protocol::model::moves::Cancellation;
@@ -36,16 +36,16 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// A partition in the response to ListPartitionReassignments.
-struct Row<'a> {
+struct ReassignmentRow<'a> {
     topic: &'a Topic,
     number: i32,
     /// `None` if the partition stays in its Raft group, and that group is changing its nodes.
-    listed: Option<Listed>,
+    listed: Option<ListedMove>,
 }
 
-impl Row<'_> {
-    fn new(topic: &Topic, number: i32, listed: Listed) -> Row<'_> {
-        Row { topic, number, listed: Some(listed) }
+impl ReassignmentRow<'_> {
+    fn new(topic: &Topic, number: i32, listed: ListedMove) -> ReassignmentRow<'_> {
+        ReassignmentRow { topic, number, listed: Some(listed) }
     }
 }
 
@@ -56,7 +56,7 @@ impl Admin<'_> {
         &mut self,
         request_context: RequestContext,
         request: &ListPartitionReassignmentsRequest,
-        progress: impl Fn(&Move, &Log) -> Option<Progress>,
+        progress: impl Fn(&Move, &Log) -> Option<MoveProgress>,
     ) {
         let mut response = ListPartitionReassignmentsResponse::default();
         let mut rows = match (self.rights().cluster(), Listing::of(request)) {
@@ -91,20 +91,24 @@ impl Admin<'_> {
 
     fn moving(
         &self,
-        progress: impl Fn(&Move, &Log) -> Option<Progress>,
-    ) -> impl Iterator<Item = Row<'_>> {
+        progress: impl Fn(&Move, &Log) -> Option<MoveProgress>,
+    ) -> impl Iterator<Item = ReassignmentRow<'_>> {
         let catalog = &self.control.catalog;
         catalog.moves().filter_map(move |moving| {
             let (topic, number) = catalog.live_partition(moving.from)?;
             let from = place(topic, number)?.group;
             let led = self.groups.get(from).filter(|group| group.log.is_serving());
             let progress = led.and_then(|group| progress(moving, &group.log));
-            Some(Row::new(topic, number, Listed::Moving { from, to: moving.target, progress }))
+            Some(ReassignmentRow::new(
+                topic,
+                number,
+                ListedMove::Moving { from, to: moving.target, progress },
+            ))
         })
     }
 
     /// The partitions that aren't moving, and whose groups don't have their planned voters yet.
-    fn in_changing_groups(&self) -> Vec<Row<'_>> {
+    fn in_changing_groups(&self) -> Vec<ReassignmentRow<'_>> {
         let catalog = &self.control.catalog;
         let groups = catalog.layout().group_ids();
         let changing = BTreeSet::from_iter(groups.filter(|group| self.cluster.is_changing(*group)));
@@ -113,31 +117,39 @@ impl Admin<'_> {
             for (number, placement) in (0..).zip(&topic.partitions) {
                 if changing.contains(&placement.group) && catalog.move_from(placement.key).is_none()
                 {
-                    rows.push(Row { topic, number, listed: None });
+                    rows.push(ReassignmentRow { topic, number, listed: None });
                 }
             }
         }
         rows
     }
 
-    fn cancelled(&self) -> impl Iterator<Item = Row<'_>> {
+    fn cancelled(&self) -> impl Iterator<Item = ReassignmentRow<'_>> {
         let catalog = &self.control.catalog;
         catalog.cancellations().filter_map(|(key, why)| {
             let (topic, number) = catalog.live_partition(catalog.present_key(key))?;
-            Some(Row::new(topic, number, Listed::Cancelled(why)))
+            Some(ReassignmentRow::new(topic, number, ListedMove::Cancelled(why)))
         })
     }
 
-    fn proposed(&self) -> Vec<Row<'_>> {
+    fn proposed(&self) -> Vec<ReassignmentRow<'_>> {
         let catalog = &self.control.catalog;
         let room = MOVES_MAX - catalog.moves().len();
         let row = |Proposed { topic, partition, target, motive }| {
             let from = place(topic, partition)?.group;
-            Some(Row::new(topic, partition, Listed::Proposed { from, to: target, motive }))
+            Some(ReassignmentRow::new(
+                topic,
+                partition,
+                ListedMove::Proposed { from, to: target, motive },
+            ))
         };
         let staying = catalog.live_topics().flat_map(|topic| {
             (0..).zip(&topic.partitions).filter_map(move |(number, placement)| {
-                Some(Row::new(topic, number, Listed::Stays(catalog.stay_of(topic, placement)?)))
+                Some(ReassignmentRow::new(
+                    topic,
+                    number,
+                    ListedMove::Stays(catalog.stay_of(topic, placement)?),
+                ))
             })
         });
         let planned = catalog.spreading(room, self.config.shards).into_iter().filter_map(row);
@@ -145,19 +157,19 @@ impl Admin<'_> {
     }
 
     /// A listed partition as Kafka describes it.
-    fn describe_row(&self, row: &Row<'_>) -> OngoingPartitionReassignment {
+    fn describe_row(&self, row: &ReassignmentRow<'_>) -> OngoingPartitionReassignment {
         let (catalog, placement) =
             (&self.control.catalog, &row.topic.partitions[row.number as usize]);
         let mut described =
             OngoingPartitionReassignment::default().with_partition_index(row.number);
         let replicas = match row.listed {
-            None | Some(Listed::Moving { .. }) => {
+            None | Some(ListedMove::Moving { .. }) => {
                 Some(self.cluster.replicas(catalog, placement, Naming::AsAssigned))
             }
-            Some(Listed::Proposed { to, .. }) => {
+            Some(ListedMove::Proposed { to, .. }) => {
                 Some(self.cluster.replicas_if_moved(catalog, placement, to))
             }
-            Some(Listed::Cancelled(_) | Listed::Stays(_)) => None,
+            Some(ListedMove::Cancelled(_) | ListedMove::Stays(_)) => None,
         };
         if let Some(replicas) = replicas {
             described.replicas = broker_ids(&replicas.all);
@@ -212,7 +224,7 @@ impl Admin<'_> {
         topic: &str,
         asked: &ReassignablePartition,
         request: &AlterPartitionReassignmentsRequest,
-    ) -> Result<Option<MoveChange>, Refusal> {
+    ) -> Result<Option<MoveChange>, AdminRefusal> {
         let (catalog, partition) = (&self.control.catalog, asked.partition_index);
         let found = catalog
             .topic(topic.as_bytes())
@@ -229,15 +241,17 @@ impl Admin<'_> {
         let assignment = catalog.assignment(placement.key);
         let present =
             self.cluster.planned_replicas(placement.group, assignment, Naming::AsAssigned);
-        let goal = Goal::of(asked);
+        let goal = MoveGoal::of(asked);
         let target = match goal {
-            Some(Goal::Group(group) | Goal::Planned(group)) => Target::Group(group),
-            Some(Goal::Unpinned) => Target::Group(catalog.destination(&placement)),
-            Some(Goal::Replicas(copies)) => Target::Copies { copies, down: self.cluster.down() },
+            Some(MoveGoal::Group(group) | MoveGoal::Planned(group)) => MoveTarget::Group(group),
+            Some(MoveGoal::Unpinned) => MoveTarget::Group(catalog.destination(&placement)),
+            Some(MoveGoal::Replicas(copies)) => {
+                MoveTarget::Copies { copies, down: self.cluster.down() }
+            }
             None if *replicas == broker_ids(&present) => {
                 match (moving, catalog.cancellation(placement.first_key)) {
                     (None, None) => return Ok(None),
-                    _ => Target::Group(placement.group),
+                    _ => MoveTarget::Group(placement.group),
                 }
             }
             None if replicas.len() != present.len() && !request.allow_replication_factor_change => {
@@ -247,12 +261,15 @@ impl Admin<'_> {
             }
             None => self.target_of(replicas)?,
         };
-        let pins = matches!(goal, None | Some(Goal::Group(_)));
+        let pins = matches!(goal, None | Some(MoveGoal::Group(_)));
         Ok(Some(MoveChange::Begin { id, partition, target, pins }))
     }
 
     /// The refusal to cancel the move of a partition that has none.
-    fn nothing_to_cancel(&self, PartitionPlacement { group, .. }: &PartitionPlacement) -> Refusal {
+    fn nothing_to_cancel(
+        &self,
+        PartitionPlacement { group, .. }: &PartitionPlacement,
+    ) -> AdminRefusal {
         if !self.cluster.is_changing(*group) {
             return (ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, "It isn't moving.".to_owned());
         }
@@ -264,17 +281,19 @@ impl Admin<'_> {
     }
 
     /// The target of a move to this list of brokers. The catalog later checks their nodes.
-    pub(super) fn target_of(&self, brokers: &[BrokerId]) -> Result<Target, Refusal> {
+    pub(super) fn target_of(&self, brokers: &[BrokerId]) -> Result<MoveTarget, AdminRefusal> {
         if let Some(group) = self.group_of_single_node(brokers) {
-            return Ok(Target::Group(group));
+            return Ok(MoveTarget::Group(group));
         }
         let Some(assignment) = Assignment::new(brokers.iter().map(|id| id.0).collect()) else {
             let why = "Name at least one broker, and no negative id.".to_owned();
             return Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why));
         };
         Ok(match self.control.catalog.level() >= FeatureLevel::ASSIGNMENTS {
-            true => Target::Brokers(assignment),
-            false => Target::Nodes { nodes: assignment.nodes(), shard: assignment.leading_shard() },
+            true => MoveTarget::Brokers(assignment),
+            false => {
+                MoveTarget::Nodes { nodes: assignment.nodes(), shard: assignment.leading_shard() }
+            }
         })
     }
 
@@ -313,7 +332,7 @@ fn in_order_of_shards(commands: Vec<Option<Command>>) -> Vec<(usize, Command)> {
     parts
 }
 
-fn too_many() -> Refusal {
+fn too_many() -> AdminRefusal {
     let why = format!("A request may name {MOVES_MAX} partitions: send the others later.");
     (ErrorCode::INVALID_REQUEST, why)
 }

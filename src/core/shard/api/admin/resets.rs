@@ -12,7 +12,7 @@ use kafka_protocol::messages::AlterConfigsResponse;
 
 use crate::metadata::resets::Risk;
 use crate::metadata::{Command, Topic};
-use crate::shard::api::admin::losses::{Finding, Purpose, Questions, Subject};
+use crate::shard::api::admin::losses::{Finding, LossesPurpose, Questions, Subject};
 use crate::shard::api::admin::{Admin, Response, text};
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -68,7 +68,7 @@ impl Admin<'_> {
             }
         }
         self.connections.hold(request_context.id);
-        self.inquire(questions, Purpose::Resets(waiting));
+        self.inquire(questions, LossesPurpose::Resets(waiting));
     }
 
     /// Refuses each resource that may lose records, and carries out the commands of the others.

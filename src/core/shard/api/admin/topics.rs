@@ -18,16 +18,16 @@ use uuid::Uuid;
 use crate::metadata::legacy;
 use crate::metadata::name::is_reserved;
 use crate::metadata::{
-    Applied, Asked, CatalogError, Command, ForAllTopics, TopicConfig, TrashChange,
+    Applied, CatalogError, Command, ForAllTopics, RequestedChanges, TopicConfig, TrashChange,
 };
 use crate::shard::api::admin::configs::{no_value, source_number};
 use crate::shard::api::admin::{
-    Admin, NAMED_TWICE, Refusal, Response, each_once, named_twice, outcome, text,
+    Admin, AdminRefusal, NAMED_TWICE, Response, each_once, named_twice, outcome, text,
 };
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::trash_fields::{Deletion, Fate, Restore};
+use hutong_protocol::kafka::trash_fields::{Deletion, Restore, TopicFate};
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::ResourceKind;
@@ -94,7 +94,7 @@ impl Admin<'_> {
     }
 
     /// Checks that the client of a CreateTopics request may give a topic this name.
-    pub(super) fn may_name(&self, name: &str) -> Result<(), Refusal> {
+    pub(super) fn may_name(&self, name: &str) -> Result<(), AdminRefusal> {
         self.allowed(self.rights().topic(name))?;
         if is_reserved(name) && self.control.catalog.topic(name.as_bytes()).is_none() {
             let why = "Kafka's clients take this name for an internal topic: choose another one";
@@ -103,16 +103,16 @@ impl Admin<'_> {
         Ok(())
     }
 
-    fn create_command(&mut self, topic: &CreatableTopic) -> Result<Command, Refusal> {
+    fn create_command(&mut self, topic: &CreatableTopic) -> Result<Command, AdminRefusal> {
         self.may_name(&topic.name)?;
         let config = topic.configs.iter().map(|config| {
             let value = config.value.as_ref();
             let value = value.ok_or_else(|| (ErrorCode::INVALID_CONFIG, no_value(&config.name)))?;
             Ok((config.name.to_string(), value.to_string()))
         });
-        let config = config.collect::<Result<_, Refusal>>()?;
+        let config = config.collect::<Result<_, AdminRefusal>>()?;
         let (config, without_effect) =
-            Asked::of_new_topic(config, self.control.catalog.for_all_topics())
+            RequestedChanges::of_new_topic(config, self.control.catalog.for_all_topics())
                 .map_err(|error| (ErrorCode::INVALID_CONFIG, error.0))?;
         self.log_without_effect(&without_effect);
         let mut partitions = topic.num_partitions;
@@ -302,7 +302,7 @@ impl Admin<'_> {
                 .with_error_code(code.code())
                 .with_error_message(message);
             if deletion.is_some() {
-                (if has_trash { Fate::Gone } else { Fate::NoTrash }).tag(&mut result);
+                (if has_trash { TopicFate::Gone } else { TopicFate::NoTrash }).tag(&mut result);
             }
             results.push(result);
             commands.push((topic.is_some() && is_allowed && !again).then(|| {
@@ -425,8 +425,8 @@ pub(super) fn fill_deleted(
     let topic = &mut response.responses[part];
     (topic.error_code, topic.error_message) = outcome(result);
     if let Ok(Applied::TopicTrashed { ms, .. }) = result
-        && Fate::of(topic).is_some()
+        && TopicFate::of(topic).is_some()
     {
-        Fate::Kept { ms: *ms }.tag(topic);
+        TopicFate::Kept { ms: *ms }.tag(topic);
     }
 }

@@ -12,11 +12,11 @@ use uuid::Uuid;
 
 use crate::metadata::{CatalogError, Command, DecodeError, Restoration, TrashChange, Trashed};
 use crate::shard::api::admin::{
-    Admin, Refusal, Response, each_once, error_code, named_twice, split, text,
+    Admin, AdminRefusal, Response, each_once, error_code, named_twice, split, text,
 };
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::trash_fields::{DeletedTopic, Fate, Restore, Trash};
+use hutong_protocol::kafka::trash_fields::{DeletedTopic, Restore, TopicFate, Trash};
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::ResourceKind;
@@ -62,7 +62,7 @@ impl Admin<'_> {
         &self,
         name: &str,
         asked: Result<Restore, DecodeError>,
-    ) -> Result<Command, Refusal> {
+    ) -> Result<Command, AdminRefusal> {
         let unreadable = |why| (ErrorCode::INVALID_REQUEST, format!("it names no topic: {why}"));
         let asked = asked.map_err(unreadable)?;
         self.may_name(name)?;
@@ -106,7 +106,7 @@ impl Admin<'_> {
                 .with_topic_id(asked.topic_id)
                 .with_error_code(code.code())
                 .with_error_message(message);
-            Fate::Gone.tag(&mut result);
+            TopicFate::Gone.tag(&mut result);
             results.push(result);
             commands.push(command);
         }
@@ -116,7 +116,7 @@ impl Admin<'_> {
     }
 
     /// A topic in the trash, if the client may restore or purge it.
-    fn trashed(&self, id: &TopicId) -> Result<&Trashed, Refusal> {
+    fn trashed(&self, id: &TopicId) -> Result<&Trashed, AdminRefusal> {
         let Some(trashed) = self.control.catalog.trash().get(id) else {
             let error = CatalogError::NotInTrash;
             return Err((error_code(&error), error.to_string()));
@@ -124,7 +124,7 @@ impl Admin<'_> {
         self.needs(ApiKey::DeleteTopics, &trashed.topic.name).map(|()| trashed)
     }
 
-    fn may_rename(&self, old: &str, new: &str) -> Result<(), Refusal> {
+    fn may_rename(&self, old: &str, new: &str) -> Result<(), AdminRefusal> {
         self.needs(ApiKey::Fetch, old)?;
         match self.rights().for_api(ApiKey::Produce).has(ResourceKind::Topic, old) {
             true => self.needs(ApiKey::Produce, new),
@@ -134,7 +134,7 @@ impl Admin<'_> {
 
     /// Checks the right that another API needs on a topic. A restore concerns up to three names,
     /// so the refusal says which one it is about, if the client may know it.
-    fn needs(&self, api: ApiKey, name: &str) -> Result<(), Refusal> {
+    fn needs(&self, api: ApiKey, name: &str) -> Result<(), AdminRefusal> {
         let rights = self.rights().for_api(api);
         rights.topic(name).map_err(|code| {
             let message = rights.message(code);

@@ -14,14 +14,16 @@ use kafka_protocol::messages::{
 
 use crate::metadata::Command;
 use crate::metadata::access::{AccessChange, UserChange};
-use crate::shard::api::admin::{Admin, Refusal, Response, each_once, split, text, within_limit};
+use crate::shard::api::admin::{
+    Admin, AdminRefusal, Response, each_once, split, text, within_limit,
+};
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::scram::{Credential, Hash};
 use hutong_protocol::security::secret::Secret;
 
 /// A request's changes for one user: the mechanisms to delete, and the credentials to set.
-type Asked<'a> = (Vec<i8>, Vec<&'a ScramCredentialUpsertion>);
+type CredentialChanges<'a> = (Vec<i8>, Vec<&'a ScramCredentialUpsertion>);
 
 impl Admin<'_> {
     /// Answers a DescribeUserScramCredentials request. The response has no salts and no keys.
@@ -66,7 +68,7 @@ impl Admin<'_> {
         request_context: RequestContext,
         request: &AlterUserScramCredentialsRequest,
     ) {
-        let mut users = BTreeMap::<_, Asked<'_>>::new();
+        let mut users = BTreeMap::<_, CredentialChanges<'_>>::new();
         for deletion in &request.deletions {
             users.entry(&deletion.name).or_default().0.push(deletion.mechanism);
         }
@@ -92,7 +94,11 @@ impl Admin<'_> {
         self.run(request_context, self.config_deadline(), response, commands, false);
     }
 
-    fn user_command(&mut self, name: &str, (delete, set): Asked<'_>) -> Result<Command, Refusal> {
+    fn user_command(
+        &mut self,
+        name: &str,
+        (delete, set): CredentialChanges<'_>,
+    ) -> Result<Command, AdminRefusal> {
         if !set.is_empty() && !self.rights().is_private() {
             let why = "Whoever overhears this request can log in as the user: choose another \
                        password and send it over TLS, or start the node with --insecure.";
@@ -108,14 +114,14 @@ impl Admin<'_> {
     }
 }
 
-fn hash_of(mechanism: i8) -> Result<Hash, Refusal> {
+fn hash_of(mechanism: i8) -> Result<Hash, AdminRefusal> {
     Hash::from_code(mechanism).ok_or_else(|| {
         let why = "The mechanisms are SCRAM-SHA-256 (1) and SCRAM-SHA-512 (2).";
         (ErrorCode::UNSUPPORTED_SASL_MECHANISM, why.into())
     })
 }
 
-fn credential_of(asked: &ScramCredentialUpsertion) -> Result<Credential, Refusal> {
+fn credential_of(asked: &ScramCredentialUpsertion) -> Result<Credential, AdminRefusal> {
     let hash = hash_of(asked.mechanism)?;
     if asked.salted_password.len() != hash.bytes() {
         let why = format!("A salted password of this mechanism has {} bytes.", hash.bytes());

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::{Coordination, Reply, group_of, modern_settings, text};
 use crate::coordinator::LiveGroup;
 use crate::coordinator::modern::{
-    DescribedMember, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, Partitions,
+    DescribedMember, Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, PartitionSet,
     TopicPartition,
 };
 use crate::shard::boundary::request_ids::RequestContext;
@@ -156,7 +156,7 @@ impl Coordination<'_> {
 
     /// Converts an assignment for the response, which also has the topics' names. Deleted topics
     /// are left out.
-    fn with_names(&self, partitions: &Partitions) -> DescribedAssignment {
+    fn with_names(&self, partitions: &PartitionSet) -> DescribedAssignment {
         let topics = partitions.by_topic().filter_map(|(id, run)| {
             let topic = self.catalog.topic_by_id(&id)?;
             Some(
@@ -182,7 +182,7 @@ fn word_heartbeat<'a>(
             let id = TopicId(*topic.topic_id.as_bytes());
             topic.partitions.iter().map(move |n| TopicPartition { topic: id, partition: *n })
         });
-        all.collect::<Partitions>()
+        all.collect::<PartitionSet>()
     });
     Heartbeat {
         member_id,

@@ -12,9 +12,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::{ConsumerGroups, Coordination, Reply, code_of, group_of, text};
-use crate::coordinator::classic::{ClassicGroup, State};
+use crate::coordinator::classic::{ClassicGroup, ClassicGroupState};
 use crate::coordinator::modern::embedded::{CONSUMER, assignment_within, subscription_within};
-use crate::coordinator::{LiveGroup, Members, StoredGroup};
+use crate::coordinator::{LiveGroup, StoredGroup, StoredMembers};
 use crate::metadata::{Command, ShareChange};
 use crate::replicated::Caller;
 use crate::shard::api::shares::{check_empty, is_share_group};
@@ -75,7 +75,7 @@ impl Coordination<'_> {
         let modern = stored.is_some_and(|stored| stored.modern().is_some());
         if let Some(stored) = stored.filter(|_| !modern) {
             return described
-                .with_group_state(StrBytes::from_static_str(State::Empty.name()))
+                .with_group_state(StrBytes::from_static_str(ClassicGroupState::Empty.name()))
                 .with_protocol_type(text(protocol_type(stored)));
         }
         let described = described.with_group_state(StrBytes::from_static_str(DEAD));
@@ -132,29 +132,30 @@ impl Coordination<'_> {
     }
 
     /// The consumer groups and share groups of one coordinator.
-    fn listed(&self, raft_group: RaftGroupId) -> BTreeMap<&str, Listed<'_>> {
+    fn listed(&self, raft_group: RaftGroupId) -> BTreeMap<&str, GroupListing<'_>> {
         let Some(coordinator) = self.coordinator(raft_group) else { return BTreeMap::new() };
         let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.groups();
-        let mut listed: BTreeMap<&str, Listed<'_>> = stored
+        let mut listed: BTreeMap<&str, GroupListing<'_>> = stored
             .map(|(id, stored)| {
                 let modern = stored.modern();
-                let state = modern.map_or(State::Empty.name(), |m| m.group_state().name());
+                let state =
+                    modern.map_or(ClassicGroupState::Empty.name(), |m| m.group_state().name());
                 let group_type = if modern.is_some() { CONSUMER } else { CLASSIC };
-                (id, Listed { state, protocol_type: protocol_type(stored), group_type })
+                (id, GroupListing { state, protocol_type: protocol_type(stored), group_type })
             })
             .collect();
         for (id, group) in coordinator.classic_groups() {
             let (state, protocol_type) = (group.state.name(), &group.protocol_type);
-            listed.insert(id, Listed { state, protocol_type, group_type: CLASSIC });
+            listed.insert(id, GroupListing { state, protocol_type, group_type: CLASSIC });
         }
         if let Some(shares) = &group_of(self.groups, raft_group).log.leaders.queues.leader {
             let all = self.catalog.share_groups().ids();
             let own = all.filter(|id| self.catalog.coordinator_of(id) == raft_group);
-            let stable = shares.members.ids().map(|id| (id, State::Stable));
-            for (id, state) in own.map(|id| (id, State::Empty)).chain(stable) {
+            let stable = shares.members.ids().map(|id| (id, ClassicGroupState::Stable));
+            for (id, state) in own.map(|id| (id, ClassicGroupState::Empty)).chain(stable) {
                 listed.insert(
                     id,
-                    Listed { state: state.name(), protocol_type: SHARE, group_type: SHARE },
+                    GroupListing { state: state.name(), protocol_type: SHARE, group_type: SHARE },
                 );
             }
         }
@@ -242,7 +243,7 @@ impl ConsumerGroups {
 }
 
 /// A group as ListGroups describes it.
-struct Listed<'a> {
+struct GroupListing<'a> {
     state: &'static str,
     protocol_type: &'a str,
     group_type: &'static str,
@@ -250,9 +251,9 @@ struct Listed<'a> {
 
 fn protocol_type(stored: &StoredGroup) -> &str {
     match &stored.members {
-        Members::None => "",
-        Members::Classic(state) => &state.protocol_type,
-        Members::Modern(_) => CONSUMER,
+        StoredMembers::None => "",
+        StoredMembers::Classic(state) => &state.protocol_type,
+        StoredMembers::Modern(_) => CONSUMER,
     }
 }
 
@@ -266,7 +267,7 @@ fn describe_members(
 ) -> DescribedGroup {
     let is_screened = group.protocol_type == CONSUMER && rights.is_restricted();
     let sees = |topic: &str| rights.sees_topic(topic);
-    let stable = group.state == State::Stable;
+    let stable = group.state == ClassicGroupState::Stable;
     let members = group.members().iter().map(|(id, member)| {
         let mut told = DescribedGroupMember::default()
             .with_member_id(text(id))

@@ -32,7 +32,7 @@ const GROUP_ERROR_FROM: i16 = 2;
 
 /// The options of an OffsetFetch request that shape its response.
 #[derive(Clone, Copy)]
-struct Form {
+struct OffsetFetchForm {
     /// Whether topics are named by their ids.
     by_id: bool,
     /// Whether the client wants no offset that an open transaction may still change.
@@ -64,7 +64,7 @@ impl Coordination<'_> {
         // The request may have waited, so the shard may be working for another client by now.
         let own = self.rights.of(request_context.into());
         let other = std::mem::replace(&mut self.rights, own);
-        let form = Form {
+        let form = OffsetFetchForm {
             by_id: request_context.version() >= TOPIC_IDS_FROM,
             stable: request.require_stable,
         };
@@ -112,7 +112,7 @@ impl Coordination<'_> {
     fn fetch_of_one(
         &self,
         version: i16,
-        form: Form,
+        form: OffsetFetchForm,
         request: &OffsetFetchRequest,
         starts: &mut LogStarts,
     ) -> OffsetFetchResponse {
@@ -175,7 +175,7 @@ impl Coordination<'_> {
     /// The group's offsets in the `asked` partitions, or all its offsets if none are asked for.
     fn topics(
         &self,
-        form: Form,
+        form: OffsetFetchForm,
         stored: Option<&StoredGroup>,
         asked: Option<&[OffsetFetchRequestTopics]>,
         starts: &mut LogStarts,
@@ -228,7 +228,7 @@ impl Coordination<'_> {
     /// All of a group's offsets in partitions that still exist.
     fn all_topics(
         &self,
-        form: Form,
+        form: OffsetFetchForm,
         stored: Option<&StoredGroup>,
         starts: &mut LogStarts,
     ) -> Vec<OffsetFetchResponseTopics> {
@@ -270,7 +270,7 @@ fn unheard_of_among(stored: &StoredGroup, topic: &Topic, asked: &[i32]) -> BTree
 fn stored_partition(
     number: i32,
     key: FirstKey,
-    form: Form,
+    form: OffsetFetchForm,
     stored: &StoredGroup,
 ) -> Option<OffsetFetchResponsePartitions> {
     if form.stable && stored.staged.contains_key(&key) {

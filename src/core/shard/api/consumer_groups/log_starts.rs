@@ -54,7 +54,7 @@ impl LogStarts {
 
 /// An OffsetFetch request that waits for log starts.
 #[derive(Debug)]
-pub(super) struct Question {
+pub(super) struct WaitingOffsetFetch {
     request_context: RequestContext,
     request: OffsetFetchRequest,
     starts: LogStarts,
@@ -84,24 +84,24 @@ impl Guesses {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Message {
+enum LogStartsMessage {
     /// Asks for the log starts of partitions. The answer goes to the leader of the group `from`.
     Question { number: u64, from: RaftGroupId, keys: Vec<PartitionKey> },
     /// The log starts of those partitions that the leader has.
     Answer { number: u64, starts: Vec<(PartitionKey, i64)> },
 }
 
-impl Message {
+impl LogStartsMessage {
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
-            Message::Question { number, from, keys } => {
+            LogStartsMessage::Question { number, from, keys } => {
                 out.push(1);
                 out.extend(number.to_le_bytes());
                 out.extend(from.0.to_le_bytes());
                 put_list(&mut out, keys, |out, key| out.extend(key.0.to_le_bytes()));
             }
-            Message::Answer { number, starts } => {
+            LogStartsMessage::Answer { number, starts } => {
                 out.push(2);
                 out.extend(number.to_le_bytes());
                 put_list(&mut out, starts, |out, (key, start)| {
@@ -113,7 +113,7 @@ impl Message {
         out
     }
 
-    fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
+    fn decode(bytes: &[u8]) -> Result<LogStartsMessage, DecodeError> {
         let key = |reader: &mut Reader<'_>| reader.u32().map(PartitionKey);
         let start = |reader: &mut Reader<'_>| Ok((key(reader)?, reader.i64()?));
         let reader = &mut Reader::new(bytes);
@@ -121,11 +121,11 @@ impl Message {
             (1, number) => {
                 let from = RaftGroupId(reader.u32()?);
                 let keys = read_list(reader, PARTITIONS_PER_MESSAGE, key)?;
-                Message::Question { number, from, keys }
+                LogStartsMessage::Question { number, from, keys }
             }
             (2, number) => {
                 let starts = read_list(reader, PARTITIONS_PER_MESSAGE, start)?;
-                Message::Answer { number, starts }
+                LogStartsMessage::Answer { number, starts }
             }
             (tag, _) => return Err(DecodeError::UnknownTag { what: "message about starts", tag }),
         };
@@ -145,7 +145,7 @@ impl Coordination<'_> {
         // The number is random, so that an answer meant for another coordinator matches no request.
         let number = self.random.next_u64().max(ANNOUNCEMENT + 1);
         let question =
-            Question { request_context, request, starts, ask_at: self.now.time, asks: 0 };
+            WaitingOffsetFetch { request_context, request, starts, ask_at: self.now.time, asks: 0 };
         self.state.questions.insert(number, question);
         self.ask_leaders(number);
     }
@@ -184,7 +184,7 @@ impl Coordination<'_> {
         }
         for (to, keys) in &by_group {
             for keys in keys.chunks(PARTITIONS_PER_MESSAGE).map(<[_]>::to_vec) {
-                self.send(*to, &Message::Question { number, from, keys });
+                self.send(*to, &LogStartsMessage::Question { number, from, keys });
             }
         }
         !by_group.is_empty()
@@ -214,7 +214,7 @@ impl Coordination<'_> {
     }
 
     fn end_question(&mut self, number: u64) {
-        if let Some(Question { request_context, request, mut starts, .. }) =
+        if let Some(WaitingOffsetFetch { request_context, request, mut starts, .. }) =
             self.state.questions.remove(&number)
         {
             let response = self.fetch_response(request_context, &request, &mut starts);
@@ -223,7 +223,7 @@ impl Coordination<'_> {
         }
     }
 
-    fn send(&mut self, group: RaftGroupId, message: &Message) {
+    fn send(&mut self, group: RaftGroupId, message: &LogStartsMessage) {
         let (to, message) = (shard_of_group(group, self.config.shards), message.encode());
         if to == self.config.shard {
             self.on_starts_message(group, &message, true);
@@ -237,21 +237,21 @@ impl Coordination<'_> {
     /// another node leads the group.
     pub(crate) fn on_starts_message(&mut self, group: RaftGroupId, bytes: &[u8], is_own: bool) {
         let led = self.groups.get(group).map(|group| &group.log).filter(|log| log.is_serving());
-        match (Message::decode(bytes), led) {
-            (Ok(Message::Question { number, from, keys }), Some(log)) => {
+        match (LogStartsMessage::decode(bytes), led) {
+            (Ok(LogStartsMessage::Question { number, from, keys }), Some(log)) => {
                 let partitions = keys.into_iter().filter_map(|key| log.partitions.by_key(key));
                 let starts = partitions.map(|partition| (partition.key, partition.log_start().0));
                 let starts = Vec::from_iter(starts);
                 if number != ANNOUNCEMENT || self.accept_guesses(group, &starts) {
-                    self.send(from, &Message::Answer { number, starts });
+                    self.send(from, &LogStartsMessage::Answer { number, starts });
                 }
             }
-            (Ok(Message::Answer { number: ANNOUNCEMENT, starts }), Some(_)) => {
+            (Ok(LogStartsMessage::Answer { number: ANNOUNCEMENT, starts }), Some(_)) => {
                 for place in starts.iter().filter_map(|(key, _)| self.catalog.placement(*key)) {
                     self.state.guesses.keys.remove(&place.first_key);
                 }
             }
-            (Ok(Message::Answer { number, starts }), _)
+            (Ok(LogStartsMessage::Answer { number, starts }), _)
                 if self.state.questions.contains_key(&number) =>
             {
                 self.on_starts(number, starts);
@@ -298,16 +298,16 @@ mod tests {
     #[test]
     fn bytes_stay_what_they_are() {
         let (number, key) = (7, PartitionKey(4));
-        let question = Message::Question { number, from: RaftGroupId(2), keys: vec![key] };
-        let answer = Message::Answer { number, starts: vec![(key, 9)] };
+        let question = LogStartsMessage::Question { number, from: RaftGroupId(2), keys: vec![key] };
+        let answer = LogStartsMessage::Answer { number, starts: vec![(key, 9)] };
         let (number, list) = (&number.to_le_bytes()[..], &[1, 0, 0, 0, 4, 0, 0, 0][..]);
         for (message, bytes) in [
             (question, [&[1][..], number, &[2, 0, 0, 0], list].concat()),
             (answer, [&[2][..], number, list, &9i64.to_le_bytes()].concat()),
         ] {
             assert_eq!(message.encode(), bytes);
-            assert_eq!(Message::decode(&bytes), Ok(message));
-            assert!((0..bytes.len()).all(|end| Message::decode(&bytes[..end]).is_err()));
+            assert_eq!(LogStartsMessage::decode(&bytes), Ok(message));
+            assert!((0..bytes.len()).all(|end| LogStartsMessage::decode(&bytes[..end]).is_err()));
         }
     }
 }

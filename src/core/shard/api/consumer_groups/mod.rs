@@ -26,12 +26,14 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::coordinator::Coordinator;
-use crate::coordinator::classic::{Answer, Caller, Context, Fault, GroupSettings};
-use crate::coordinator::modern::{Assignor, Env, Settings};
+use crate::coordinator::classic::{
+    Caller, ClassicAnswer, ClassicContext, ClassicRefusal, GroupSettings,
+};
+use crate::coordinator::modern::{Assignor, Env, ModernSettings};
 use crate::metadata::{Catalog, ConsumerGroupConfig};
 use crate::shard::api::random::Random;
 use crate::shard::api::shares::is_share_group;
-use crate::shard::api::waitlist::{Waiting, Waitlist};
+use crate::shard::api::waitlist::{WaitingRequest, Waitlist};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::RequestContext;
@@ -54,7 +56,7 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::acl::ResourceKind;
 use hutong_protocol::security::audit::AuditEvent;
-use topics::Known;
+use topics::KnownTopics;
 
 mod audit;
 mod classic;
@@ -80,9 +82,9 @@ pub struct ConsumerGroups {
     /// When committed offsets are next checked for expiry.
     next_retention: Time,
     /// The consumer group with which the running check for expired offsets goes on.
-    retention: Option<retention::Cursor>,
+    retention: Option<retention::ExpiryCursor>,
     /// The OffsetFetch requests that wait for the leaders of new partitions.
-    questions: BTreeMap<u64, log_starts::Question>,
+    questions: BTreeMap<u64, log_starts::WaitingOffsetFetch>,
     guesses: log_starts::Guesses,
     audited: audit::Audited,
 }
@@ -155,7 +157,7 @@ impl Coordination<'_> {
                 let soon = self.now.time + RETENTION_INTERVAL;
                 self.state.next_retention = self.state.next_retention.min(soon);
                 let settings = modern_settings(&self.catalog.broker_config().consumer_groups);
-                let topics = &Known { catalog: self.catalog, rights: self.rights };
+                let topics = &KnownTopics { catalog: self.catalog, rights: self.rights };
                 let env = Env { now: self.now.time, topics, settings: &settings };
                 let of = |id: &str| modern_settings(&self.catalog.consumer_group_config(id));
                 Coordinator::recover(&log.stores.consumer_groups, &env, of)
@@ -223,7 +225,7 @@ impl Coordination<'_> {
     fn with<T>(
         &mut self,
         raft_group: RaftGroupId,
-        decide: impl FnOnce(&mut Coordinator, Context<'_>) -> T,
+        decide: impl FnOnce(&mut Coordinator, ClassicContext<'_>) -> T,
     ) -> T {
         self.with_env(raft_group, |coordinator, context, _| decide(coordinator, context))
     }
@@ -232,18 +234,18 @@ impl Coordination<'_> {
     fn with_env<T>(
         &mut self,
         raft_group: RaftGroupId,
-        decide: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>) -> T,
+        decide: impl FnOnce(&mut Coordinator, ClassicContext<'_>, &Env<'_>) -> T,
     ) -> T {
         let config = &self.catalog.broker_config().consumer_groups;
         let settings =
             group_settings(config, self.config.initial_rebalance_delay_ms, &self.config.memory);
         let modern = modern_settings(config);
-        let topics = &Known { catalog: self.catalog, rights: self.rights };
+        let topics = &KnownTopics { catalog: self.catalog, rights: self.rights };
         let env = Env { now: self.now.time, topics, settings: &modern };
         let log = &mut self.groups.get_mut(raft_group).expect("route has found it").log;
         let coordinator = log.leaders.consumer_groups.leader.as_mut().expect("route has found it");
         let (store, held_bytes) = (&log.stores.consumer_groups, coordinator.held_bytes());
-        let context = Context { now: self.now, settings: &settings, store, held_bytes };
+        let context = ClassicContext { now: self.now, settings: &settings, store, held_bytes };
         let decided = decide(coordinator, context, &env);
         for (caller, answer) in coordinator.take_answers() {
             self.answered(raft_group, caller, answer);
@@ -258,7 +260,12 @@ impl Coordination<'_> {
         reply: Reply,
         missing: Vec<RaftGroupId>,
     ) -> Caller {
-        self.state.waitlist.add(Waiting { request_context, reply, missing, until: Time::NEVER })
+        self.state.waitlist.add(WaitingRequest {
+            request_context,
+            reply,
+            missing,
+            until: Time::NEVER,
+        })
     }
 
     /// Notes that a batch of a coordinator's records has been applied.
@@ -310,7 +317,7 @@ impl Coordination<'_> {
         }
     }
 
-    fn answered(&mut self, raft_group: RaftGroupId, caller: Caller, answer: Answer) {
+    fn answered(&mut self, raft_group: RaftGroupId, caller: Caller, answer: ClassicAnswer) {
         if self
             .state
             .waitlist
@@ -320,39 +327,45 @@ impl Coordination<'_> {
             return;
         }
         let Some(waiting) = self.state.waitlist.requests.remove(&caller) else { return };
-        let Waiting { request_context, reply, .. } = waiting;
+        let WaitingRequest { request_context, reply, .. } = waiting;
         self.outputs.extend(self.state.audited.take(request_context, None));
         self.note_assignment(raft_group, &reply, &answer);
         let (version, clients) = (request_context.version(), &mut *self.connections);
         match (reply, answer) {
-            (Reply::Join, Answer::Join(joined)) => {
+            (Reply::Join, ClassicAnswer::Join(joined)) => {
                 clients.respond(request_context, &classic::join_response(version, joined))
             }
-            (Reply::Sync(_), Answer::Sync(synced)) => {
+            (Reply::Sync(_), ClassicAnswer::Sync(synced)) => {
                 clients.respond(request_context, &classic::sync_response(synced))
             }
-            (Reply::Heartbeat(_), Answer::Heartbeat(beaten)) => {
+            (Reply::Heartbeat(_), ClassicAnswer::Heartbeat(beaten)) => {
                 clients.respond(request_context, &consumer::response(beaten))
             }
-            (Reply::Leave(response), Answer::Left(left)) => {
+            (Reply::Leave(response), ClassicAnswer::Left(left)) => {
                 clients.respond(request_context, &classic::left_response(version, response, &left))
             }
-            (Reply::Commit(response), Answer::Done) => clients.respond(request_context, &response),
-            (Reply::Stage(response), Answer::Done) => clients.respond(request_context, &response),
-            (Reply::DeleteGroups(response), Answer::Done) => {
+            (Reply::Commit(response), ClassicAnswer::Done) => {
                 clients.respond(request_context, &response)
             }
-            (Reply::DeleteOffsets(response), Answer::Done) => {
+            (Reply::Stage(response), ClassicAnswer::Done) => {
                 clients.respond(request_context, &response)
             }
-            (Reply::Fetch(request), Answer::Done) => self.answer_fetch(request_context, request),
+            (Reply::DeleteGroups(response), ClassicAnswer::Done) => {
+                clients.respond(request_context, &response)
+            }
+            (Reply::DeleteOffsets(response), ClassicAnswer::Done) => {
+                clients.respond(request_context, &response)
+            }
+            (Reply::Fetch(request), ClassicAnswer::Done) => {
+                self.answer_fetch(request_context, request)
+            }
             (reply, answer) => panic!("{answer:?} is no answer for {reply:?}"),
         }
     }
 
     /// Answers a request whose coordinator no longer exists.
-    fn refuse(&mut self, waiting: Waiting<Reply>, code: ErrorCode) {
-        let Waiting { request_context, reply, .. } = waiting;
+    fn refuse(&mut self, waiting: WaitingRequest<Reply>, code: ErrorCode) {
+        let WaitingRequest { request_context, reply, .. } = waiting;
         self.outputs.extend(self.state.audited.take(request_context, Some(code)));
         match reply {
             Reply::Join => {
@@ -426,9 +439,9 @@ fn group_settings(
     }
 }
 
-fn modern_settings(config: &ConsumerGroupConfig) -> Settings {
+fn modern_settings(config: &ConsumerGroupConfig) -> ModernSettings {
     let allows = |way: &str| [way, "bidirectional"].contains(&config.consumer_migration);
-    Settings {
+    ModernSettings {
         session_timeout: millis(config.consumer_session_timeout_ms),
         heartbeat_interval: millis(config.consumer_heartbeat_interval_ms),
         max_size: usize::try_from(config.consumer_members_max).unwrap_or(0),
@@ -444,27 +457,27 @@ fn modern_settings(config: &ConsumerGroupConfig) -> Settings {
 }
 
 /// Kafka's error code for an error of the coordinator.
-fn code_of(fault: Fault) -> ErrorCode {
+fn code_of(fault: ClassicRefusal) -> ErrorCode {
     match fault {
-        Fault::UnknownMember => ErrorCode::UNKNOWN_MEMBER_ID,
-        Fault::IllegalGeneration => ErrorCode::ILLEGAL_GENERATION,
-        Fault::RebalanceInProgress => ErrorCode::REBALANCE_IN_PROGRESS,
-        Fault::InconsistentProtocol => ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
-        Fault::FencedInstance => ErrorCode::FENCED_INSTANCE_ID,
-        Fault::MemberIdRequired => ErrorCode::MEMBER_ID_REQUIRED,
-        Fault::InvalidSessionTimeout => ErrorCode::INVALID_SESSION_TIMEOUT,
-        Fault::GroupFull => ErrorCode::GROUP_MAX_SIZE_REACHED,
-        Fault::TooManyGroups => ErrorCode::POLICY_VIOLATION,
-        Fault::NoSuchGroup => ErrorCode::GROUP_ID_NOT_FOUND,
-        Fault::NotEmpty => ErrorCode::NON_EMPTY_GROUP,
-        Fault::AssignmentTooLarge => ErrorCode::UNKNOWN_SERVER_ERROR,
-        Fault::StaleEpoch => ErrorCode::STALE_MEMBER_EPOCH,
-        Fault::Loading => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
-        Fault::UnsupportedVersion => ErrorCode::UNSUPPORTED_VERSION,
-        Fault::Invalid => ErrorCode::INVALID_REQUEST,
+        ClassicRefusal::UnknownMember => ErrorCode::UNKNOWN_MEMBER_ID,
+        ClassicRefusal::IllegalGeneration => ErrorCode::ILLEGAL_GENERATION,
+        ClassicRefusal::RebalanceInProgress => ErrorCode::REBALANCE_IN_PROGRESS,
+        ClassicRefusal::InconsistentProtocol => ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
+        ClassicRefusal::FencedInstance => ErrorCode::FENCED_INSTANCE_ID,
+        ClassicRefusal::MemberIdRequired => ErrorCode::MEMBER_ID_REQUIRED,
+        ClassicRefusal::InvalidSessionTimeout => ErrorCode::INVALID_SESSION_TIMEOUT,
+        ClassicRefusal::GroupFull => ErrorCode::GROUP_MAX_SIZE_REACHED,
+        ClassicRefusal::TooManyGroups => ErrorCode::POLICY_VIOLATION,
+        ClassicRefusal::NoSuchGroup => ErrorCode::GROUP_ID_NOT_FOUND,
+        ClassicRefusal::NotEmpty => ErrorCode::NON_EMPTY_GROUP,
+        ClassicRefusal::AssignmentTooLarge => ErrorCode::UNKNOWN_SERVER_ERROR,
+        ClassicRefusal::StaleEpoch => ErrorCode::STALE_MEMBER_EPOCH,
+        ClassicRefusal::Loading => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+        ClassicRefusal::UnsupportedVersion => ErrorCode::UNSUPPORTED_VERSION,
+        ClassicRefusal::Invalid => ErrorCode::INVALID_REQUEST,
     }
 }
 
-fn code_of_result(result: Result<(), Fault>) -> ErrorCode {
+fn code_of_result(result: Result<(), ClassicRefusal>) -> ErrorCode {
     result.err().map_or(ErrorCode::NONE, code_of)
 }

@@ -20,8 +20,10 @@ use uuid::Uuid;
 
 use super::new_partitions::ended_by;
 use super::{Coordination, Reply, code_of, group_of};
-use crate::coordinator::classic::{Caller, ClassicGroup, Context, Fault, MemberRef, State};
-use crate::coordinator::modern::Readers;
+use crate::coordinator::classic::{
+    Caller, ClassicContext, ClassicGroup, ClassicGroupState, ClassicRefusal, MemberRef,
+};
+use crate::coordinator::modern::CompiledSubscriptions;
 use crate::coordinator::modern::embedded::{self, CONSUMER};
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup};
 use crate::metadata::Topic;
@@ -133,7 +135,7 @@ impl Coordination<'_> {
         request_context: RequestContext,
         raft_group: RaftGroupId,
         caller: Caller,
-        record: impl FnOnce(&mut Coordinator, Context<'_>) -> Result<(), Fault>,
+        record: impl FnOnce(&mut Coordinator, ClassicContext<'_>) -> Result<(), ClassicRefusal>,
     ) {
         let (result, unapplied) = self.with(raft_group, |coordinator, context| {
             let result = record(coordinator, context);
@@ -276,7 +278,7 @@ impl Coordination<'_> {
         let store = &group_of(self.groups, raft_group).log.stores.consumer_groups;
         match coordinator.group(id) {
             Some(LiveGroup::Modern(group)) => Ok(Subscribed::As(group.state().readers())),
-            Some(LiveGroup::Classic(group)) if group.state != State::Empty => {
+            Some(LiveGroup::Classic(group)) if group.state != ClassicGroupState::Empty => {
                 if group.protocol_type == CONSUMER {
                     Ok(Subscribed::of(group))
                 } else {
@@ -293,7 +295,7 @@ impl Coordination<'_> {
 pub(super) enum Subscribed<'a> {
     To(BTreeSet<String>),
     /// The topic names and regular expressions of a group with the new protocol (KIP-848).
-    As(Readers<'a>),
+    As(CompiledSubscriptions<'a>),
     /// A member's subscription can't be decoded, so it may include any topic.
     Unknown,
 }

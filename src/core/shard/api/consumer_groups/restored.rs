@@ -11,7 +11,7 @@ use std::rc::Rc;
 use super::new_partitions::assigned_among;
 use super::offsets::Subscribed;
 use super::{Coordination, group_of};
-use crate::coordinator::classic::{ClassicGroup, State};
+use crate::coordinator::classic::{ClassicGroup, ClassicGroupState};
 use crate::coordinator::modern::ModernState;
 use crate::coordinator::modern::embedded::{self, CONSUMER};
 use crate::coordinator::{CommittedOffset, LiveGroup};
@@ -59,7 +59,7 @@ impl Coordination<'_> {
         let mut lacking = Vec::new();
         for (group, coordinator) in self.groups.coordinators() {
             for (id, live) in coordinator.classic_groups() {
-                if live.state == State::Stable
+                if live.state == ClassicGroupState::Stable
                     && live.protocol_type == CONSUMER
                     && Subscribed::of(live).contains(&topic.name)
                     && let Some(stored) = group.log.stores.consumer_groups.group(id)
@@ -109,7 +109,7 @@ fn classic_readers(group: &ClassicGroup, name: &str) -> Vec<Rc<str>> {
     let readers = consumers.filter(|(_, member)| {
         let mut said = member.protocols.iter().filter_map(|(_, said)| embedded::subscription(said));
         embedded::assignment(&member.assignment).is_some_and(|given| has_name(&given.partitions))
-            || (group.state != State::Stable && said.any(|said| has_name(&said.owned)))
+            || (group.state != ClassicGroupState::Stable && said.any(|said| has_name(&said.owned)))
     });
     readers.map(|(id, _)| Rc::from(id.as_str())).collect()
 }

@@ -16,9 +16,9 @@ use std::time::Duration;
 use super::new_partitions::{ended_by, unrecorded};
 use super::offsets::Subscribed;
 use super::{ConsumerGroups, Coordination};
-use crate::coordinator::classic::State;
+use crate::coordinator::classic::ClassicGroupState;
 use crate::coordinator::modern::embedded::CONSUMER;
-use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup, Record, StoredGroup};
+use crate::coordinator::{CommittedOffset, Coordinator, GroupRecord, LiveGroup, StoredGroup};
 use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
 use hutong_protocol::model::time::{Time, Wallclock};
 
@@ -28,7 +28,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The consumer group at which an unfinished check for expired offsets resumes.
 #[derive(Debug)]
-pub(super) struct Cursor {
+pub(super) struct ExpiryCursor {
     raft_group: RaftGroupId,
     id: String,
     /// How much memory those consumer groups of the Raft group take that were checked already.
@@ -39,7 +39,7 @@ pub(super) struct Cursor {
 struct Outdated {
     id: String,
     /// The record that expires its offsets, if any.
-    expiry: Option<Record>,
+    expiry: Option<GroupRecord>,
     /// The topics and newly added partitions that the group stops reading when these offsets
     /// expire.
     ended: Vec<(FirstKey, Option<i32>)>,
@@ -56,7 +56,8 @@ impl ConsumerGroups {
     /// Begins a check for expired offsets. `apply_offset_retention` does it in time slices.
     pub(crate) fn begin_retention(&mut self, now: Time) {
         self.next_retention = now + CHECK_INTERVAL;
-        self.retention = Some(Cursor { raft_group: RaftGroupId(0), id: String::new(), bytes: 0 });
+        self.retention =
+            Some(ExpiryCursor { raft_group: RaftGroupId(0), id: String::new(), bytes: 0 });
     }
 }
 
@@ -88,7 +89,7 @@ impl Coordination<'_> {
             for (id, stored) in log.stores.consumer_groups.groups_from(first) {
                 if items == 0 {
                     let id = id.to_owned();
-                    self.state.retention = Some(Cursor { raft_group: log.id, id, bytes });
+                    self.state.retention = Some(ExpiryCursor { raft_group: log.id, id, bytes });
                     break;
                 }
                 items = items.saturating_sub(stored.items());
@@ -125,7 +126,7 @@ impl Coordination<'_> {
         ended.extend(stored.topics.keys().filter(|key| self.is_gone(key)).map(|key| (*key, None)));
         let is_over = coordinator.group(id).is_none() && stored.is_unused();
         let expiry = (is_over || !offsets.is_empty() || !ended.is_empty())
-            .then(|| Record::OffsetsExpired { group: id.to_owned(), offsets });
+            .then(|| GroupRecord::OffsetsExpired { group: id.to_owned(), offsets });
         let begun = if lost.is_empty() { unrecorded(self.catalog, stored) } else { Vec::new() };
         (expiry.is_some() || !begun.is_empty()).then(|| Outdated {
             id: id.to_owned(),
@@ -156,7 +157,7 @@ impl Coordination<'_> {
             None => self.old_of_empty(stored),
             Some(LiveGroup::Modern(group)) => read_by(Subscribed::As(group.state().readers())),
             Some(LiveGroup::Classic(group))
-                if group.state == State::Stable && group.protocol_type == CONSUMER =>
+                if group.state == ClassicGroupState::Stable && group.protocol_type == CONSUMER =>
             {
                 read_by(Subscribed::of(group))
             }

@@ -8,12 +8,12 @@ use crate::shard::clients::access::rights::Rights;
 use hutong_protocol::model::ids::TopicId;
 
 /// The topics in this shard's catalog, and the rights of the client that asks.
-pub(super) struct Known<'a> {
+pub(super) struct KnownTopics<'a> {
     pub catalog: &'a Catalog,
     pub rights: Rights<'a>,
 }
 
-impl Topics for Known<'_> {
+impl Topics for KnownTopics<'_> {
     fn version(&self) -> u64 {
         self.catalog.version
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::dense::Block;
-use crate::dense::gather::Read;
+use crate::dense::gather::AlignedRead;
 use crate::journal::buffer::Buffer;
 use crate::shard::api::fetch::ids::PartId;
 use crate::shard::api::fetch::progress::Reads;
@@ -42,13 +42,13 @@ impl BlockOf {
 
 /// The data that a read of a dense file asks for.
 #[derive(Debug)]
-enum Reading {
+enum DenseReadKind {
     /// A whole block. For a scattered block, whose runs lie apart in a kept segment, it is the list
     /// that says where these runs are.
     Extent(BlockOf),
     /// Some runs of scattered blocks. The number identifies the *sweep*, which reads several such
     /// blocks of one file together.
-    Runs(u64, Read),
+    Runs(u64, AlignedRead),
 }
 
 /// The blocks in a shard's memory, and the reads in progress.
@@ -63,7 +63,7 @@ pub struct Blocks {
     waiters: BTreeMap<BlockKey, Vec<PartId>>,
     queued: VecDeque<BlockOf>,
     sweeps: Sweeps,
-    reads: BTreeMap<u64, Reading>,
+    reads: BTreeMap<u64, DenseReadKind>,
     last_read: u64,
 }
 
@@ -159,12 +159,12 @@ impl Blocks {
                 (group, file) = name;
                 at = read.at;
                 bytes = read.bytes;
-                reading = Reading::Runs(sweep, read);
+                reading = DenseReadKind::Runs(sweep, read);
             } else if let Some(of) = self.queued.pop_front() {
                 group = of.group;
                 file = of.block.file;
                 (at, bytes) = of.block.extent();
-                reading = Reading::Extent(of);
+                reading = DenseReadKind::Extent(of);
             } else {
                 return;
             }
@@ -184,14 +184,14 @@ impl Blocks {
     ) -> impl Iterator<Item = (BlockOf, Option<Buffer>)> + use<> {
         let (mut whole, mut gathered) = (None, Vec::new());
         match self.reads.remove(&read) {
-            Some(Reading::Extent(of)) => {
+            Some(DenseReadKind::Extent(of)) => {
                 let buffer = buffer.filter(|buffer| of.block.is_intact(of.key, buffer.bytes()));
                 if of.block.is_scattered() {
                     self.sweeps.on_list(of, buffer.clone());
                 }
                 whole = (!of.block.is_scattered() || buffer.is_none()).then_some((of, buffer));
             }
-            Some(Reading::Runs(sweep, read)) => {
+            Some(DenseReadKind::Runs(sweep, read)) => {
                 gathered = self.sweeps.on_read(sweep, &read, buffer)
             }
             None => {}

@@ -2,7 +2,7 @@
 //! into the trash, where its partitions still exist. Or a dead-letter topic may now take letters
 //! from one more source topic, and the client then needs the right to read that source, too.
 
-use crate::shard::api::fetch::job::{Job, Named, Purpose};
+use crate::shard::api::fetch::job::{Job, NamedTopic, Purpose};
 use crate::shard::api::fetch::{FetchContext, place};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::acl::{CLUSTER_NAME, ResourceKind};
@@ -28,8 +28,8 @@ impl Job {
         let mut parts = self.progress.parts.iter_mut();
         for (named, count) in &fetch.topics {
             let topic = match named {
-                Named::Name(name) => context.catalog.topic(name.as_bytes()),
-                Named::Id(id) => context.catalog.topic_by_id(id),
+                NamedTopic::Name(name) => context.catalog.topic(name.as_bytes()),
+                NamedTopic::Id(id) => context.catalog.topic_by_id(id),
             };
             let denial = topic.filter(|_| !reads_all).and_then(|topic| rights.letters(topic).err());
             // A partition that has begun to read needs no new check. Its read ends before any dead

@@ -40,7 +40,7 @@ pub struct Chunk {
     pub buffer: Buffer,
     /// Where the last complete entry ends.
     pub end: Position,
-    pub then: Then,
+    pub then: AfterChunk,
     /// How far this chunk was read ahead of one that is in use, counted in chunks. It is 0 once the
     /// chunk itself is in use.
     ahead: u32,
@@ -50,7 +50,7 @@ pub struct Chunk {
 
 /// The part of the journal that follows the last complete entry of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Then {
+pub enum AfterChunk {
     /// Another chunk, which must have at least this many bytes.
     More { bytes: usize },
     /// Nothing more in this segment.
@@ -81,7 +81,7 @@ pub struct Chunks {
     /// The least recently used chunk comes first.
     kept: VecDeque<Chunk>,
     kept_max: usize,
-    reads: FxHashMap<(RaftGroupId, ReadId), Reading>,
+    reads: FxHashMap<(RaftGroupId, ReadId), ChunkRead>,
     next_read: u64,
     /// Chunks that should be read ahead.
     wanted: Vec<Ahead>,
@@ -108,7 +108,7 @@ pub enum For {
 }
 
 #[derive(Debug)]
-struct Reading {
+struct ChunkRead {
     start: Position,
     end: Position,
     /// Whether the read covers a single entry or only its head, to get around a bad sector.
@@ -140,7 +140,7 @@ impl Chunks {
     pub fn find(&mut self, group: RaftGroupId, position: Position) -> Option<&Chunk> {
         let at = self.kept.iter().position(|chunk| {
             let within = chunk.start <= position && position < chunk.end;
-            let ends = position == chunk.end && !matches!(chunk.then, Then::More { .. });
+            let ends = position == chunk.end && !matches!(chunk.then, AfterChunk::More { .. });
             chunk.group == group && (within || ends)
         })?;
         let mut chunk = self.kept.remove(at)?;
@@ -155,7 +155,7 @@ impl Chunks {
     fn want_ahead(&mut self, used: &Chunk) {
         let (group, mut last) = (used.group, used);
         for ahead in 1..=READ_AHEAD_CHUNKS {
-            if !matches!(last.then, Then::More { .. }) {
+            if !matches!(last.then, AfterChunk::More { .. }) {
                 return;
             }
             let position = last.end;
@@ -181,7 +181,7 @@ impl Chunks {
     pub(crate) fn bytes_needed(&self, group: RaftGroupId, position: Position) -> usize {
         let before = |chunk: &&Chunk| chunk.group == group && chunk.end == position;
         match self.kept.iter().rev().find(before).map(|chunk| chunk.then) {
-            Some(Then::More { bytes }) => bytes,
+            Some(AfterChunk::More { bytes }) => bytes,
             _ => ENTRY_ALIGN_BYTES,
         }
     }
@@ -239,7 +239,7 @@ impl Chunks {
         self.next_read += 1;
         let readers = reader.into_iter().collect();
         let (start, end) = (position, Position(position.0 + bytes as u64));
-        let reading = Reading { start, end, is_careful, until, readers, ahead, stale: false };
+        let reading = ChunkRead { start, end, is_careful, until, readers, ahead, stale: false };
         self.reads.insert((group, read), reading);
         let user = DiskUser::Readers;
         outputs.push_back(Output::ReadJournal { group, read, segment, at, bytes, user });
@@ -274,7 +274,7 @@ impl Chunks {
         };
         let chunk = Chunk::check(&judge, reading.start, reading.until, reading.ahead, buffer);
         let follows = self.kept.iter().any(|kept| kept.group == group && kept.end == chunk.start);
-        let more = matches!(chunk.then, Then::More { .. }) && follows;
+        let more = matches!(chunk.then, AfterChunk::More { .. }) && follows;
         if more && chunk.ahead < READ_AHEAD_CHUNKS && !self.holds(group, chunk.end) {
             let (position, ahead) = (chunk.end, chunk.ahead + 1);
             self.wanted.push(Ahead { group, position, ahead });
@@ -289,8 +289,8 @@ impl Chunks {
     /// Handles a read that has met a bad sector. The entries of a whole chunk are then read one by
     /// one, and a single entry is noted as unreadable.
     #[cold]
-    fn on_bad_sector(&mut self, group: RaftGroupId, reading: &Reading) {
-        let Reading { start, end, is_careful, .. } = *reading;
+    fn on_bad_sector(&mut self, group: RaftGroupId, reading: &ChunkRead) {
+        let ChunkRead { start, end, is_careful, .. } = *reading;
         if !is_careful {
             if self.careful.len() >= READ_CHUNKS_KEPT {
                 self.careful.pop_front();
@@ -305,7 +305,8 @@ impl Chunks {
             EntryHead::read(&chunk.buffer.bytes()[(start.0 - chunk.start.0) as usize..], start)
         });
         let head = head.filter(|head| head.end() == end);
-        let then = head.map_or(Then::NextSegment, |head| Then::Damaged(Damaged::of(&head)));
+        let then =
+            head.map_or(AfterChunk::NextSegment, |head| AfterChunk::Damaged(Damaged::of(&head)));
         let buffer = Buffer::build(ENTRY_ALIGN_BYTES, |into| into.fill(0));
         self.kept.push_back(Chunk {
             group,
@@ -355,9 +356,9 @@ impl Chunk {
         let (group, bytes) = (judge.log.id, buffer.bytes());
         let (end, behind) = scan(bytes, start, until, |head| !judge.is_stale(head, bytes, start));
         let then = match behind {
-            Behind::More(bytes) => Then::More { bytes },
-            Behind::Nothing | Behind::Refused(_) => Then::NextSegment,
-            Behind::Damaged(head) => Then::Damaged(Damaged::of(&head)),
+            Behind::More(bytes) => AfterChunk::More { bytes },
+            Behind::Nothing | Behind::Refused(_) => AfterChunk::NextSegment,
+            Behind::Damaged(head) => AfterChunk::Damaged(Damaged::of(&head)),
         };
         Chunk { group, start, buffer, end, then, ahead, is_unreadable: false }
     }

@@ -1,7 +1,7 @@
 //! Counts the records that each client reads, for the list of clients.
 
 use crate::shard::api::fetch::context::FetchContext;
-use crate::shard::api::fetch::job::{Fetch, Named};
+use crate::shard::api::fetch::job::{Fetch, NamedTopic};
 use crate::shard::api::fetch::progress::FetchPartition;
 use crate::shard::clients::connections::Direction;
 use hutong_protocol::kafka::fetch::NO_SESSION;
@@ -34,8 +34,8 @@ impl FetchContext<'_> {
                 continue;
             }
             let topic = match named {
-                Named::Id(id) => Some(*id),
-                Named::Name(name) => self.catalog.topic(name.as_bytes()).map(|topic| topic.id),
+                NamedTopic::Id(id) => Some(*id),
+                NamedTopic::Name(name) => self.catalog.topic(name.as_bytes()).map(|topic| topic.id),
             };
             if let Some(topic) = topic {
                 self.count_read(connection, topic, bytes);

@@ -17,12 +17,12 @@ pub(super) const BROKER: &str = "(broker)";
 /// The bytes that each client has read of each topic.
 #[derive(Debug, Default)]
 pub(super) struct DiskReaders {
-    rows: Vec<Row>,
+    rows: Vec<DiskReaderRow>,
     other_bytes: u64,
 }
 
 #[derive(Debug)]
-struct Row {
+struct DiskReaderRow {
     reader: DiskReader,
     last_read: Time,
 }
@@ -30,8 +30,9 @@ struct Row {
 impl DiskReaders {
     /// Counts a read.
     pub fn add(&mut self, now: Time, client_id: &str, topic: &str, bytes: u64) {
-        let is_same =
-            |row: &&mut Row| row.reader.client_id == client_id && row.reader.topic == topic;
+        let is_same = |row: &&mut DiskReaderRow| {
+            row.reader.client_id == client_id && row.reader.topic == topic
+        };
         if let Some(row) = self.rows.iter_mut().find(is_same) {
             row.reader.bytes += bytes;
             row.last_read = now;
@@ -47,7 +48,7 @@ impl DiskReaders {
             return;
         }
         let reader = DiskReader { client_id: client_id.into(), topic: topic.into(), bytes };
-        self.rows.push(Row { reader, last_read: now });
+        self.rows.push(DiskReaderRow { reader, last_read: now });
     }
 
     /// All readers. The last row sums up those that didn't fit into the table.

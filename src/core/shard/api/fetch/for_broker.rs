@@ -11,7 +11,7 @@ use crate::metadata::PartitionPlacement;
 use crate::queues::QueueId;
 use crate::replicated::Caller;
 use crate::shard::api::fetch::job::{Job, Purpose};
-use crate::shard::api::fetch::progress::{Asked, Budget, FetchPartition, Progress};
+use crate::shard::api::fetch::progress::{ByteBudget, FetchPartition, ReadProgress, RecordsWanted};
 use crate::shard::api::fetch::reader::Piece;
 use crate::shard::api::fetch::search::Search;
 use crate::shard::api::fetch::{FetchContext, Fetches};
@@ -70,7 +70,7 @@ impl ReadFor {
 
 /// The batches that a queue or a move needs.
 #[derive(Clone, Debug)]
-pub(crate) struct Read {
+pub(crate) struct BrokerRead {
     pub place: PartitionPlacement,
     pub offsets: Range<i64>,
     /// With this limit on its bytes, the read may stop before the end of `offsets`, once it has at
@@ -84,29 +84,29 @@ pub(crate) struct Read {
 
 /// The result of a read.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct BrokerReadResult {
     /// The offsets for which the read has all batches, except aborted ones if those weren't wanted.
     pub covered: Range<i64>,
     pub pieces: Vec<Piece>,
 }
 
-impl Found {
+impl BrokerReadResult {
     /// The result for offsets that have no batches.
-    pub(crate) fn nothing(covered: Range<i64>) -> Found {
-        Found { covered, pieces: Vec::new() }
+    pub(crate) fn nothing(covered: Range<i64>) -> BrokerReadResult {
+        BrokerReadResult { covered, pieces: Vec::new() }
     }
 
-    pub(super) fn of(mut progress: Progress) -> Result<Found, ErrorCode> {
+    pub(super) fn of(mut progress: ReadProgress) -> Result<BrokerReadResult, ErrorCode> {
         let part = progress.parts.pop().expect("it has one");
         let from = part.from().0;
         match part.reader {
             _ if !part.error.is_none() => Err(part.error),
-            None => Ok(Found::nothing(from..from)),
+            None => Ok(BrokerReadResult::nothing(from..from)),
             Some(reader) if reader.is_search() => {
                 let end = progress.found(0).map_or(reader.end.0, |record| record.offset);
-                Ok(Found::nothing(from..end))
+                Ok(BrokerReadResult::nothing(from..end))
             }
-            Some(reader) => Ok(Found {
+            Some(reader) => Ok(BrokerReadResult {
                 covered: from..reader.next_offset().0,
                 pieces: reader.sieve.map_or(reader.pieces, |sieve| sieve.pieces),
             }),
@@ -128,22 +128,26 @@ impl Fetches {
         &mut self,
         now: Time,
         reader: ReadFor,
-        read: Read,
+        read: BrokerRead,
         context: &mut FetchContext<'_>,
-    ) -> Option<Result<Found, ErrorCode>> {
-        let Read { place, offsets, bytes_max, committed_only, since } = read;
+    ) -> Option<Result<BrokerReadResult, ErrorCode>> {
+        let BrokerRead { place, offsets, bytes_max, committed_only, since } = read;
         let offsets = Offset(offsets.start)..Offset(offsets.end);
         let progress = match since.map(Search::first_from) {
             Some(search) => {
                 let part = FetchPartition::of_search(place, &search, offsets);
-                Progress::of_searches(vec![part], vec![search])
+                ReadProgress::of_searches(vec![part], vec![search])
             }
             None => {
                 let until = Some(offsets.end);
-                let asked = Asked { committed_only, until, ..Asked::all(place.key, offsets.start) };
+                let asked = RecordsWanted {
+                    committed_only,
+                    until,
+                    ..RecordsWanted::all(place.key, offsets.start)
+                };
                 let part = FetchPartition::new(0, Some(place.group), ErrorCode::NONE, asked);
-                let budget = bytes_max.map(|bytes_max| Budget { bytes_max, bytes_min: 1 });
-                Progress::new(vec![part], budget)
+                let budget = bytes_max.map(|bytes_max| ByteBudget { bytes_max, bytes_min: 1 });
+                ReadProgress::new(vec![part], budget)
             }
         };
         let job = Job::new(Purpose::Broker(reader), progress);
@@ -153,7 +157,7 @@ impl Fetches {
     }
 
     /// Takes the results of the queues' reads that had to wait for the disk or the bucket.
-    pub(crate) fn take_found(&mut self) -> Vec<(ReadFor, Result<Found, ErrorCode>)> {
+    pub(crate) fn take_found(&mut self) -> Vec<(ReadFor, Result<BrokerReadResult, ErrorCode>)> {
         let is_of_queues = |reader: &ReadFor| {
             matches!(reader, ReadFor::Call(..) | ReadFor::Letters(..) | ReadFor::Survey)
         };
@@ -162,7 +166,9 @@ impl Fetches {
 
     /// Takes the results of the schema registry's reads that had to wait, with their request
     /// numbers.
-    pub(crate) fn take_found_for_schemas(&mut self) -> Vec<(u64, Result<Found, ErrorCode>)> {
+    pub(crate) fn take_found_for_schemas(
+        &mut self,
+    ) -> Vec<(u64, Result<BrokerReadResult, ErrorCode>)> {
         self.take_found_of(|reader| match reader {
             ReadFor::Schemas(number) => Some(number),
             _ => None,
@@ -171,7 +177,9 @@ impl Fetches {
 
     /// Takes the results of the reads for repeated batches that had to wait, with the numbers of
     /// their comparisons.
-    pub(crate) fn take_found_for_duplicates(&mut self) -> Vec<(u64, Result<Found, ErrorCode>)> {
+    pub(crate) fn take_found_for_duplicates(
+        &mut self,
+    ) -> Vec<(u64, Result<BrokerReadResult, ErrorCode>)> {
         self.take_found_of(|reader| match reader {
             ReadFor::Duplicate(number) => Some(number),
             _ => None,
@@ -180,7 +188,9 @@ impl Fetches {
 
     /// Takes the results of the moves' reads that had to wait, each with the key of the move's
     /// target partition.
-    pub(crate) fn take_found_for_moves(&mut self) -> Vec<(PartitionKey, Result<Found, ErrorCode>)> {
+    pub(crate) fn take_found_for_moves(
+        &mut self,
+    ) -> Vec<(PartitionKey, Result<BrokerReadResult, ErrorCode>)> {
         self.take_found_of(|reader| match reader {
             ReadFor::Move(copy) => Some(copy),
             _ => None,
@@ -191,7 +201,7 @@ impl Fetches {
     fn take_found_of<K>(
         &mut self,
         key_of: impl Fn(ReadFor) -> Option<K>,
-    ) -> Vec<(K, Result<Found, ErrorCode>)> {
+    ) -> Vec<(K, Result<BrokerReadResult, ErrorCode>)> {
         let mut all = Vec::new();
         for (reader, found) in std::mem::take(&mut self.found) {
             match key_of(reader) {

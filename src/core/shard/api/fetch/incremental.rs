@@ -22,7 +22,7 @@ use hutong_protocol::model::time::Time;
 
 /// The ways in which a request is answered.
 #[derive(Clone, Copy, Debug)]
-pub enum Route {
+pub enum FetchRoute {
     /// The request's own partitions are read, without a session.
     Alone,
     /// The partitions of this session are read.
@@ -41,10 +41,10 @@ impl Fetches {
         request: &FetchRequest,
         is_throttled: bool,
         context: &FetchContext<'_>,
-    ) -> Route {
+    ) -> FetchRoute {
         let (id, epoch) = (request.session_id, request.session_epoch);
         if (id, epoch) == (NO_SESSION, NO_SESSION_EPOCH) {
-            return Route::Alone;
+            return FetchRoute::Alone;
         }
         let owner = context
             .sessions
@@ -67,21 +67,21 @@ impl Fetches {
             if size == 0 && id != NO_SESSION {
                 // The request only closes its session. It is answered at once, because Java's
                 // consumer waits for this response when it shuts down.
-                return Route::Empty(ErrorCode::NONE);
+                return FetchRoute::Empty(ErrorCode::NONE);
             }
             let opens = epoch == FIRST_SESSION_EPOCH && size > 0 && has_names && !is_throttled;
             if !opens || !cache.make_room(size, slots, now) {
-                return Route::Alone;
+                return FetchRoute::Alone;
             }
             FetchSession::new(cache.new_id(), owner, by_id, now)
         } else {
             match found {
-                None => return Route::Empty(ErrorCode::FETCH_SESSION_ID_NOT_FOUND),
+                None => return FetchRoute::Empty(ErrorCode::FETCH_SESSION_ID_NOT_FOUND),
                 Some((expected, _)) if expected != epoch => {
-                    return Route::Empty(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
+                    return FetchRoute::Empty(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
                 }
                 Some((_, had_ids)) if had_ids != by_id => {
-                    return Route::Empty(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
+                    return FetchRoute::Empty(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
                 }
                 Some(_) => self.metrics.incremental += 1,
             }
@@ -90,18 +90,18 @@ impl Fetches {
         session.update(request, &mut cache.sleepers);
         if session.size() == 0 {
             cache.end(session);
-            return Route::Empty(ErrorCode::NONE);
+            return FetchRoute::Empty(ErrorCode::NONE);
         }
         if !has_names || !cache.make_room(session.size(), slots, now) {
             cache.end(session);
             cache.evictions += 1;
-            return Route::Empty(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
+            return FetchRoute::Empty(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
         session.epoch = next_session_epoch(epoch);
         session.check_again(request_context.connection(), request, context, &mut cache.sleepers);
         let id = session.id;
         cache.put(session, now);
-        Route::Session(id)
+        FetchRoute::Session(id)
     }
 
     /// Ends the long polls that have lost their fetch sessions. They would otherwise miss new

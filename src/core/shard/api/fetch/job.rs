@@ -10,7 +10,7 @@ use crate::replica::read_index::ReadIndexCheck;
 use crate::shard::api::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::api::fetch::for_broker::ReadFor;
 use crate::shard::api::fetch::lookups::Lookups;
-use crate::shard::api::fetch::progress::{Asked, Budget, FetchPartition, Progress};
+use crate::shard::api::fetch::progress::{ByteBudget, FetchPartition, ReadProgress, RecordsWanted};
 use crate::shard::api::fetch::racks::{LEAVES_FOLLOWER_FROM, check_rack};
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -26,7 +26,7 @@ use hutong_protocol::model::time::Time;
 #[derive(Debug)]
 pub struct Job {
     pub purpose: Purpose,
-    pub progress: Progress,
+    pub progress: ReadProgress,
     /// Whether the request waits until more records are committed.
     pub parked: bool,
     /// Until when the request waits for blocks from the bucket.
@@ -49,7 +49,7 @@ pub(crate) enum Purpose {
 pub struct Fetch {
     pub request_context: RequestContext,
     /// Each topic with its number of partitions, in the order of the job's parts.
-    pub topics: Vec<(Named, usize)>,
+    pub topics: Vec<(NamedTopic, usize)>,
     /// The request's fetch session, or `NO_SESSION`.
     pub session_id: i32,
     /// Whether this is the first request of its fetch session.
@@ -68,15 +68,15 @@ pub struct Fetch {
 
 /// A topic as a fetch names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Named {
+pub(crate) enum NamedTopic {
     Name(Rc<str>),
     Id(TopicId),
 }
 
-impl Named {
+impl NamedTopic {
     /// The topic's id or its name, whichever the request's version uses.
-    pub fn new(by_id: bool, name: &str, id: &[u8; 16]) -> Named {
-        if by_id { Named::Id(TopicId(*id)) } else { Named::Name(name.into()) }
+    pub fn new(by_id: bool, name: &str, id: &[u8; 16]) -> NamedTopic {
+        if by_id { NamedTopic::Id(TopicId(*id)) } else { NamedTopic::Name(name.into()) }
     }
 
     /// The topic, if it exists and the client of the request may read it.
@@ -87,11 +87,11 @@ impl Named {
     ) -> Result<&'a Topic, ErrorCode> {
         let rights = context.sessions.rights(context.catalog);
         let (topic, name, missing) = match self {
-            Named::Name(name) => {
+            NamedTopic::Name(name) => {
                 let topic = context.catalog.topic(name.as_bytes());
                 (topic, Some(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
             }
-            Named::Id(id) => {
+            NamedTopic::Id(id) => {
                 let topic = context.catalog.topic_by_id(id);
                 (topic, topic.map(|topic| &topic.name), ErrorCode::UNKNOWN_TOPIC_ID)
             }
@@ -112,7 +112,7 @@ pub(crate) fn is_follower(request: &FetchRequest) -> bool {
 }
 
 /// Counts one more partition of a topic, at the end of a list like [`Fetch::topics`].
-pub(crate) fn push_partition(topics: &mut Vec<(Named, usize)>, named: &Named) {
+pub(crate) fn push_partition(topics: &mut Vec<(NamedTopic, usize)>, named: &NamedTopic) {
     match topics.last_mut() {
         Some((last, count)) if last == named => *count += 1,
         _ => topics.push((named.clone(), 1)),
@@ -121,19 +121,21 @@ pub(crate) fn push_partition(topics: &mut Vec<(Named, usize)>, named: &Named) {
 
 /// The fields of a partition in a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct RequestedPartition {
     offset: Offset,
     bytes_max: i32,
     leader_epoch: i32,
     is_delayed: bool,
 }
 
-impl Wanted {
+impl RequestedPartition {
     /// Returns a function that copies the wanted offset and limits from a partition of this
     /// request.
-    pub fn of(request: &FetchRequest) -> impl Fn(&fetch_request::FetchPartition) -> Wanted {
+    pub fn of(
+        request: &FetchRequest,
+    ) -> impl Fn(&fetch_request::FetchPartition) -> RequestedPartition {
         let is_delayed = !request.unknown_tagged_fields.contains_key(&UNDELAYED_TAG);
-        move |partition| Wanted {
+        move |partition| RequestedPartition {
             offset: Offset(partition.fetch_offset),
             bytes_max: partition.partition_max_bytes,
             leader_epoch: partition.current_leader_epoch,
@@ -141,10 +143,10 @@ impl Wanted {
         }
     }
 
-    fn asked(self, key: PartitionKey, committed_only: bool) -> Asked {
+    fn asked(self, key: PartitionKey, committed_only: bool) -> RecordsWanted {
         let bytes_max = usize::try_from(self.bytes_max).unwrap_or(0);
-        let Wanted { offset, is_delayed, .. } = self;
-        Asked { key, offset, bytes_max, committed_only, is_delayed, until: None }
+        let RequestedPartition { offset, is_delayed, .. } = self;
+        RecordsWanted { key, offset, bytes_max, committed_only, is_delayed, until: None }
     }
 }
 
@@ -153,7 +155,7 @@ impl FetchPartition {
     pub(super) fn of_checked(
         partition: i32,
         (key, group_id): (PartitionKey, RaftGroupId),
-        wanted: Wanted,
+        wanted: RequestedPartition,
         committed_only: bool,
     ) -> FetchPartition {
         let asked = wanted.asked(key, committed_only);
@@ -163,7 +165,7 @@ impl FetchPartition {
 
 impl Job {
     /// A job that doesn't wait for records yet.
-    pub fn new(purpose: Purpose, progress: Progress) -> Job {
+    pub fn new(purpose: Purpose, progress: ReadProgress) -> Job {
         Job { purpose, progress, parked: false, cold_until: None, read_index_checks: Vec::new() }
     }
 
@@ -189,22 +191,22 @@ impl Job {
             missing: 0,
             catalog_version: context.catalog.version,
         });
-        let budget = Budget {
+        let budget = ByteBudget {
             bytes_max,
             // The minimum is limited to what fits into a response, because more could never come
             // together. One batch always fits.
             bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max.max(1)),
         };
-        Job::new(purpose, Progress::new(Vec::new(), Some(budget)))
+        Job::new(purpose, ReadProgress::new(Vec::new(), Some(budget)))
     }
 
     /// Adds the partitions that the Fetch request names.
     pub fn add_request(&mut self, request: &FetchRequest, context: &FetchContext<'_>) {
         let Purpose::Fetch(fetch) = &self.purpose else { return };
         let by_id = fetch.request_context.version() >= FETCH_TOPIC_IDS_FROM;
-        let wanted = Wanted::of(request);
+        let wanted = RequestedPartition::of(request);
         for topic in &request.topics {
-            let named = Named::new(by_id, &topic.topic, topic.topic_id.as_bytes());
+            let named = NamedTopic::new(by_id, &topic.topic, topic.topic_id.as_bytes());
             let partitions = topic.partitions.iter().map(|asked| (asked.partition, wanted(asked)));
             self.add_topic(named, partitions, request, context);
         }
@@ -214,8 +216,8 @@ impl Job {
     /// and is served by this shard.
     pub(crate) fn add_topic(
         &mut self,
-        named: Named,
-        partitions: impl ExactSizeIterator<Item = (i32, Wanted)>,
+        named: NamedTopic,
+        partitions: impl ExactSizeIterator<Item = (i32, RequestedPartition)>,
         request: &FetchRequest,
         context: &FetchContext<'_>,
     ) {

@@ -45,7 +45,7 @@ const CLOSED_REPEAT_MAX: Duration = Duration::from_secs(60);
 const OPEN_REPEAT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Reader {
+enum ReaderId {
     Connection(ConnectionId),
     /// All workers of a share group, by the hash of its name.
     Queue(u64),
@@ -55,8 +55,8 @@ enum Reader {
 
 /// The progress of one reader in one partition.
 #[derive(Clone, Copy, Debug)]
-struct Place {
-    reader: Reader,
+struct ReaderProgress {
+    reader: ReaderId,
     /// The offset that the reader has first asked for, and when.
     first: Offset,
     began: Time,
@@ -74,11 +74,11 @@ struct Place {
     has_taken_over: bool,
 }
 
-impl Place {
+impl ReaderProgress {
     fn is_open(&self, connections: &Connections) -> bool {
         match self.reader {
-            Reader::Connection(id) => connections.is_open(id),
-            Reader::Queue(_) | Reader::Move(_) => true,
+            ReaderId::Connection(id) => connections.is_open(id),
+            ReaderId::Queue(_) | ReaderId::Move(_) => true,
         }
     }
 
@@ -96,10 +96,10 @@ impl Place {
 
     /// Whether this reader seems to be the same consumer as `stopped`, on a new connection.
     /// `is_open` says whether the connection of `stopped` is still open.
-    fn succeeds(&self, stopped: &Place, is_open: bool) -> bool {
+    fn succeeds(&self, stopped: &ReaderProgress, is_open: bool) -> bool {
         let repeat_max = if is_open { OPEN_REPEAT_MAX } else { CLOSED_REPEAT_MAX };
         let repeated = stopped.next.0 - self.first.0;
-        matches!((self.reader, stopped.reader), (Reader::Connection(_), Reader::Connection(_)))
+        matches!((self.reader, stopped.reader), (ReaderId::Connection(_), ReaderId::Connection(_)))
             && self.reader != stopped.reader
             && !self.has_taken_over
             && self.began + OVERLAP_MAX >= stopped.asked
@@ -116,7 +116,7 @@ impl Place {
 #[derive(Debug, Default)]
 struct Places {
     /// Sorted by reader.
-    list: Vec<Place>,
+    list: Vec<ReaderProgress>,
     /// The value of `KnownReaders::round` when the partition was last seen to exist.
     round: u64,
 }
@@ -152,10 +152,12 @@ impl KnownReaders {
         let (reader, notes_idle_parts) = match &job.purpose {
             Purpose::Fetch(fetch) => {
                 let id = fetch.request_context.connection();
-                (Reader::Connection(id), self.note_fetch(id, now))
+                (ReaderId::Connection(id), self.note_fetch(id, now))
             }
-            Purpose::Broker(ReadFor::Call(_, worker)) => (Reader::Queue(worker.group_hash), false),
-            Purpose::Broker(ReadFor::Move(copy)) => (Reader::Move(*copy), true),
+            Purpose::Broker(ReadFor::Call(_, worker)) => {
+                (ReaderId::Queue(worker.group_hash), false)
+            }
+            Purpose::Broker(ReadFor::Move(copy)) => (ReaderId::Move(*copy), true),
             Purpose::Broker(
                 ReadFor::Letters(..)
                 | ReadFor::Survey
@@ -189,7 +191,7 @@ impl KnownReaders {
         is_due
     }
 
-    fn note_part(&mut self, reader: Reader, part: &FetchPartition, next: Offset, now: Time) {
+    fn note_part(&mut self, reader: ReaderId, part: &FetchPartition, next: Offset, now: Time) {
         let places = self.partitions.entry(part.asked.key).or_default();
         places.round = self.round;
         let (list, first) = (&mut places.list, part.from());
@@ -199,7 +201,7 @@ impl KnownReaders {
                 let place = &mut list[at];
                 // A queue also reads old records to deliver them again. Such a read doesn't move
                 // its offset back.
-                let is_queue = matches!(reader, Reader::Queue(_));
+                let is_queue = matches!(reader, ReaderId::Queue(_));
                 place.next = if is_queue { place.next.max(next) } else { next };
                 place.records = place.records.saturating_add(records);
                 (place.asked, place.seen) = (now, now);
@@ -208,7 +210,7 @@ impl KnownReaders {
                 self.count += 1;
                 // Most partitions have one reader, so the first allocation has room for just one.
                 list.reserve_exact(usize::from(list.is_empty()));
-                let place = Place {
+                let place = ReaderProgress {
                     reader,
                     first,
                     began: now,
@@ -240,7 +242,7 @@ impl KnownReaders {
         let list = &mut places.list;
         list.retain_mut(|place| {
             if place.next >= partition.stable_offset()
-                && let Reader::Connection(id) = place.reader
+                && let ReaderId::Connection(id) = place.reader
                 && let Some(activity) = self.connections.get(&id)
             {
                 place.seen = activity.fetched;
@@ -279,7 +281,7 @@ impl KnownReaders {
 /// Removes each stopped reader whose consumer seems to have continued on a new connection. A new
 /// reader replaces at most one stopped reader. So if two consumer groups restart, the cache keeps
 /// the records for both.
-fn take_over(list: &mut Vec<Place>, end: Offset, connections: &Connections, now: Time) {
+fn take_over(list: &mut Vec<ReaderProgress>, end: Offset, connections: &Connections, now: Time) {
     for at in (0..list.len()).rev() {
         let stopped = list[at];
         if stopped.next >= end || now.since(stopped.asked) < STOPPED_AFTER {

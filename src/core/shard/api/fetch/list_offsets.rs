@@ -23,7 +23,7 @@ use crate::partition::Partition;
 use crate::shard::api::fetch::Fetches;
 use crate::shard::api::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::api::fetch::lookups::{Lookup, Lookups, name_epoch};
-use crate::shard::api::fetch::progress::{FetchPartition, Progress, readable_end};
+use crate::shard::api::fetch::progress::{FetchPartition, ReadProgress, readable_end};
 use crate::shard::api::fetch::search::{Search, search_from};
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::log::Log;
@@ -42,7 +42,7 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
 /// The result of ListOffsets for a partition, or the offsets in which to search for it.
-enum Found {
+enum OffsetLookup {
     /// An offset, and the leader epoch of the record there. If there is no record yet, it is the
     /// epoch of the next one.
     Offset(Offset, i32),
@@ -80,25 +80,25 @@ pub(crate) fn on_list_offsets(
             let placement = topic.and_then(|topic| place(topic, wanted.partition_index));
             let found = match allowed {
                 Ok(()) => find(placement, wanted, committed_only, context),
-                Err(code) => Found::Error(code),
+                Err(code) => OffsetLookup::Error(code),
             };
             let mut answer = ListOffsetsPartitionResponse::default()
                 .with_partition_index(wanted.partition_index);
             match found {
-                Found::Offset(offset, epoch) => {
+                OffsetLookup::Offset(offset, epoch) => {
                     answer.offset = offset.0;
                     name_epoch(&mut answer, request_context.version(), epoch);
                 }
-                Found::Latest(offset, epoch, end) => {
+                OffsetLookup::Latest(offset, epoch, end) => {
                     answer.offset = offset.0;
                     name_epoch(&mut answer, request_context.version(), epoch);
                     if request.unknown_tagged_fields.contains_key(&records_end::TAG) {
                         records_end::add_to(&mut answer, end.0);
                     }
                 }
-                Found::Nothing => {}
-                Found::Error(error) => answer.error_code = error.code(),
-                Found::Lookup { search, offsets, end } => {
+                OffsetLookup::Nothing => {}
+                OffsetLookup::Error(error) => answer.error_code = error.code(),
+                OffsetLookup::Lookup { search, offsets, end } => {
                     lookups.push(Lookup { topic: topic_at, partition: partition_at, end });
                     let placement = placement.expect("it was found");
                     parts.push(FetchPartition::of_search(placement, &search, offsets));
@@ -118,7 +118,7 @@ pub(crate) fn on_list_offsets(
         context.connections.respond(request_context, &response);
     } else {
         let lookups = Lookups { request_context, response, lookups };
-        fetches.on_list_offsets(now, lookups, Progress::of_searches(parts, searches), context);
+        fetches.on_list_offsets(now, lookups, ReadProgress::of_searches(parts, searches), context);
     }
 }
 
@@ -127,9 +127,9 @@ fn find(
     wanted: &ListOffsetsPartition,
     committed_only: bool,
     context: &FetchContext<'_>,
-) -> Found {
+) -> OffsetLookup {
     let Some(placement) = placement else {
-        return Found::Error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        return OffsetLookup::Error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     };
     let error = check_leader(placement, wanted.current_leader_epoch, context);
     let group = context.groups.get(placement.group);
@@ -140,7 +140,7 @@ fn find(
             let epochs = group.log.epochs_of(partition, placement);
             find_in(partition, &epochs, &group.log, wanted.timestamp, end)
         }
-        _ => Found::Error(error),
+        _ => OffsetLookup::Error(error),
     }
 }
 
@@ -151,29 +151,27 @@ fn find_in(
     log: &Log,
     timestamp: i64,
     end: Offset,
-) -> Found {
+) -> OffsetLookup {
     let settled = &log.settled;
     let start_of = |timestamp| search_from(partition, settled, partition.log_start(), timestamp);
-    let at = |offset| Found::Offset(offset, epochs.at(offset));
+    let at = |offset| OffsetLookup::Offset(offset, epochs.at(offset));
     match timestamp {
-        LATEST => Found::Latest(end, epochs.current(), partition.records_end()),
+        LATEST => OffsetLookup::Latest(end, epochs.current(), partition.records_end()),
         EARLIEST => at(partition.log_start()),
         EARLIEST_LOCAL => at(settled.local_start(partition)),
         LATEST_TIERED => match settled.packed.end(partition.key) {
             packed if packed > partition.log_start() => at(Offset(packed.0 - 1)),
-            _ => Found::Nothing,
+            _ => OffsetLookup::Nothing,
         },
-        LARGEST_TIMESTAMP if partition.log_start() == end => Found::Nothing,
+        LARGEST_TIMESTAMP if partition.log_start() == end => OffsetLookup::Nothing,
         LARGEST_TIMESTAMP => {
             let (search, until) = (Search::largest(log, partition), partition.high_watermark());
             let from = start_of(search.timestamp()).unwrap_or(until);
-            Found::Lookup { search, offsets: from..until, end }
+            OffsetLookup::Lookup { search, offsets: from..until, end }
         }
-        timestamp if timestamp < 0 => Found::Error(ErrorCode::INVALID_REQUEST),
-        timestamp => start_of(timestamp).map_or(Found::Nothing, |from| Found::Lookup {
-            search: Search::first_from(timestamp),
-            offsets: from..end,
-            end,
+        timestamp if timestamp < 0 => OffsetLookup::Error(ErrorCode::INVALID_REQUEST),
+        timestamp => start_of(timestamp).map_or(OffsetLookup::Nothing, |from| {
+            OffsetLookup::Lookup { search: Search::first_from(timestamp), offsets: from..end, end }
         }),
     }
 }

@@ -255,7 +255,7 @@ impl Fetches {
 mod tests {
     use super::*;
     use crate::shard::api::fetch::job::{Fetch, Job};
-    use crate::shard::api::fetch::progress::{Asked, Budget, Progress};
+    use crate::shard::api::fetch::progress::{ByteBudget, ReadProgress, RecordsWanted};
     use crate::shard::boundary::request_ids::{RequestContext, RequestId};
     use hutong_protocol::kafka::header::RequestHeader;
     use hutong_protocol::limits::{LONG_POLL_PARTITIONS_MAX, MemorySizes};
@@ -263,14 +263,14 @@ mod tests {
 
     /// A long poll of `count` partitions with a deadline.
     fn wait(fetches: &mut Fetches, count: usize, deadline: Time) {
-        let asked = Asked::all(PartitionKey(7), Offset(0));
+        let asked = RecordsWanted::all(PartitionKey(7), Offset(0));
         let part = |_| FetchPartition::new(0, None, ErrorCode::NONE, asked);
         let (topics, session_id, opens_session, missing) = (Vec::new(), 0, false, 1);
         let request_id = RequestId { connection: ConnectionId(1), sequence: 0 };
         let header =
             RequestHeader::decode(&[0, 1, 0, 4, 0, 0, 0, 0, 0xff, 0xff]).expect("a header");
-        let budget = Budget { bytes_max: 1, bytes_min: 1 };
-        let progress = Progress::new((0..count).map(part).collect(), Some(budget));
+        let budget = ByteBudget { bytes_max: 1, bytes_min: 1 };
+        let progress = ReadProgress::new((0..count).map(part).collect(), Some(budget));
         let request_context = RequestContext { id: request_id, header };
         let fetch = Fetch {
             request_context,

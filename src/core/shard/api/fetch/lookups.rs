@@ -5,7 +5,7 @@ use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionRespons
 
 use crate::metadata::Catalog;
 use crate::shard::api::fetch::context::moved_place;
-use crate::shard::api::fetch::progress::Progress;
+use crate::shard::api::fetch::progress::ReadProgress;
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::position::Offset;
@@ -34,7 +34,11 @@ pub(super) struct Lookup {
 impl Lookups {
     /// The response, with the record or the error of each lookup. A client is sent to the new
     /// leader if its partition has moved while the disk was read.
-    pub(super) fn finish(mut self, progress: &Progress, catalog: &Catalog) -> ListOffsetsResponse {
+    pub(super) fn finish(
+        mut self,
+        progress: &ReadProgress,
+        catalog: &Catalog,
+    ) -> ListOffsetsResponse {
         for (at, (lookup, part)) in self.lookups.iter().zip(&progress.parts).enumerate() {
             let answers = &mut self.response.topics[lookup.topic];
             let answer = &mut answers.partitions[lookup.partition];

@@ -43,10 +43,10 @@ use crate::metadata::access::quota::QuotaKey;
 use crate::shard::api::fetch::blocks::BlockOf;
 use crate::shard::api::fetch::disk_readers::{BROKER, DiskReaders};
 use crate::shard::api::fetch::ids::{JobId, PartId};
-use crate::shard::api::fetch::incremental::Route;
+use crate::shard::api::fetch::incremental::FetchRoute;
 use crate::shard::api::fetch::job::{Job, Purpose};
 use crate::shard::api::fetch::lookups::Lookups;
-use crate::shard::api::fetch::progress::{FetchPartition, Progress};
+use crate::shard::api::fetch::progress::{FetchPartition, ReadProgress};
 use crate::shard::api::fetch::response::{answer_empty, fetch_response};
 use crate::shard::api::fetch::session_cache::SessionCache;
 use crate::shard::api::fetch::source::RecordSource;
@@ -95,7 +95,7 @@ mod source;
 mod sweeps;
 
 pub(crate) use context::{FetchContext, place};
-pub(crate) use for_broker::{Found, Read, ReadFor, Worker};
+pub(crate) use for_broker::{BrokerRead, BrokerReadResult, ReadFor, Worker};
 pub(crate) use known_readers::KnownReaders;
 pub(crate) use pack_cache::PackReadFailure;
 pub(crate) use progress::readable_end;
@@ -123,7 +123,7 @@ pub(crate) struct Fetches {
     /// Partitions of long polls whose stable offset or log start may have moved.
     maybe_moved: Vec<PartId>,
     /// The results of the broker's own reads, until the queue, move or registry collects them.
-    found: Vec<(ReadFor, Result<Found, ErrorCode>)>,
+    found: Vec<(ReadFor, Result<BrokerReadResult, ErrorCode>)>,
     /// The Raft groups whose consumers were just redirected to a follower in their rack.
     sent_away: Vec<RaftGroupId>,
     pending_checks: Vec<beyond_end::PendingCheck>,
@@ -188,9 +188,9 @@ impl Fetches {
         let route = self.route(now, request_context, request, is_throttled, context);
         self.end_detached(now);
         let session_id = match route {
-            Route::Alone => NO_SESSION,
-            Route::Session(id) => id,
-            Route::Empty(code) => {
+            FetchRoute::Alone => NO_SESSION,
+            FetchRoute::Session(id) => id,
+            FetchRoute::Empty(code) => {
                 return answer_empty(request_context, code, NO_SESSION, context);
             }
         };
@@ -225,7 +225,7 @@ impl Fetches {
         &mut self,
         now: Time,
         lookups: Lookups,
-        progress: Progress,
+        progress: ReadProgress,
         context: &mut FetchContext<'_>,
     ) {
         context.connections.hold(lookups.request_context.id);
@@ -424,7 +424,7 @@ impl Fetches {
                         self.count_disk_read(now, part, reader.connection(), context);
                     }
                 }
-                self.found.push((reader, Found::of(job.progress)));
+                self.found.push((reader, BrokerReadResult::of(job.progress)));
             }
         }
     }

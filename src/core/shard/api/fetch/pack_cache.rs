@@ -12,7 +12,7 @@ use bytes::Bytes;
 use rustc_hash::FxHashMap;
 
 use crate::journal::buffer::Buffer;
-use crate::packs::Name;
+use crate::packs::ObjectName;
 use crate::shard::api::fetch::blocks::{BlockKey, BlockOf};
 use crate::shard::boundary::bucket::{BucketRequest, ObjectFailure};
 use crate::shard::boundary::output::Output;
@@ -58,7 +58,7 @@ pub(super) enum Cached {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct CachedBlock {
     cached: Cached,
     bytes: usize,
     /// From this time on, the block may be evicted to make room for others.
@@ -69,7 +69,7 @@ struct Entry {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Prefetch {
     /// The pack that has the block.
-    pub name: Name,
+    pub name: ObjectName,
     pub of: BlockOf,
     /// How urgent the block is. With `None`, it is only read together with a neighbouring block
     /// that has a rank.
@@ -114,7 +114,7 @@ pub(super) struct Requester {
 }
 
 /// The memory of the cache that one client may use, in bytes.
-struct Share {
+struct ClientShare {
     whole: usize,
     left: usize,
     /// Whether one of the blocks that the fetch wants is being read.
@@ -155,7 +155,7 @@ pub(super) struct PackCache {
     /// No read is begun before this time, because the bucket couldn't be reached.
     not_before: Time,
     bytes_max: usize,
-    entries: BTreeMap<BlockKey, Entry>,
+    entries: BTreeMap<BlockKey, CachedBlock>,
     reads: BTreeMap<u64, PackRead>,
     last_read: u64,
     /// The read-ahead from each offset that a consumer has reached by reading in order.
@@ -269,18 +269,18 @@ impl PackCache {
 
     /// Counts a client among the cache's users, and returns its share of the memory. The users
     /// divide three quarters of the cache equally.
-    fn share_of(&mut self, client: u64) -> Share {
+    fn share_of(&mut self, client: u64) -> ClientShare {
         self.readers.retain(|_, until| self.now < *until);
         if self.readers.len() < REMEMBERED_MAX {
             self.readers.insert(client, self.now + RESERVED_FOR);
         }
         let whole = self.bytes_max / 4 * 3 / self.readers.len();
-        Share { whole, left: whole, is_reading: false }
+        ClientShare { whole, left: whole, is_reading: false }
     }
 
     /// Removes the blocks from `wanted` that the cache already knows, and charges them to the
     /// client's `share`. Those that fit into the share are protected from eviction again.
-    fn reserve_cached(&mut self, wanted: &mut Vec<Prefetch>, share: &mut Share) {
+    fn reserve_cached(&mut self, wanted: &mut Vec<Prefetch>, share: &mut ClientShare) {
         wanted.retain(|prefetch| {
             let Some(entry) = self.entries.get_mut(&prefetch.of.cache_key()) else { return true };
             if matches!(entry.cached, Cached::Intact(_)) && entry.bytes <= share.left {
@@ -348,7 +348,7 @@ impl PackCache {
 
     fn put(&mut self, of: &BlockOf, cached: Cached, reserved_until: Time) {
         self.next_expiry = self.next_expiry.min(self.now + EXPIRY_PAUSE);
-        let entry = Entry { cached, bytes: of.block.read_bytes(), reserved_until };
+        let entry = CachedBlock { cached, bytes: of.block.read_bytes(), reserved_until };
         self.entries.insert(of.cache_key(), entry);
     }
 
@@ -374,7 +374,7 @@ impl PackCache {
         read: u64,
         result: Result<Bytes, ObjectFailure>,
         outputs: &mut VecDeque<Output>,
-    ) -> Option<(Name, Option<PackReadFailure>)> {
+    ) -> Option<(ObjectName, Option<PackReadFailure>)> {
         let PackRead { mut blocks, attempt } = self.reads.remove(&read)?;
         let name = blocks[0].name;
         self.is_failing = matches!(result, Err(ObjectFailure::Away(_)));

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::packs::Name;
+use crate::packs::ObjectName;
 use crate::shard::api::fetch::Fetches;
 use crate::shard::api::fetch::blocks::BlockOf;
 use crate::shard::api::fetch::context::FetchContext;
@@ -180,7 +180,7 @@ impl Fetches {
         read: u64,
         result: Result<Bytes, ObjectFailure>,
         context: &mut FetchContext<'_>,
-    ) -> Option<(Name, Option<PackReadFailure>)> {
+    ) -> Option<(ObjectName, Option<PackReadFailure>)> {
         self.cold.next_check = Some(Time(0));
         self.source.packs.on_read(read, result, context.outputs)
     }

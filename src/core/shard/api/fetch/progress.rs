@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
 use crate::shard::api::fetch::behind::Behind;
-use crate::shard::api::fetch::reader::{Cursor, Goal, PartitionReader};
+use crate::shard::api::fetch::reader::{DiskCursor, PartitionReader, ReadGoal};
 use crate::shard::api::fetch::search::{FoundRecord, Search, Searches};
 use crate::shard::log::Log;
 use crate::shard::replication::groups::RaftGroups;
@@ -17,14 +17,14 @@ use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Offset, Position};
 
 /// The journal positions at which earlier fetches have stopped, by partition and next offset.
-pub(crate) type Cursors = FxHashMap<(PartitionKey, Offset), Cursor>;
+pub(crate) type Cursors = FxHashMap<(PartitionKey, Offset), DiskCursor>;
 
 /// The partitions that a job reads, with the records that they have so far.
 #[derive(Debug)]
-pub struct Progress {
+pub struct ReadProgress {
     /// The limits on the job's bytes. With limits, reading may end early once there are some
     /// records. Without, it goes on until each partition has been read as far as was asked.
-    pub budget: Option<Budget>,
+    pub budget: Option<ByteBudget>,
     pub parts: Vec<FetchPartition>,
     /// The index of the first partition that the job hasn't begun to read.
     pub at: usize,
@@ -49,7 +49,7 @@ pub struct Progress {
 
 /// The most and the fewest bytes that a job should read of all its partitions together.
 #[derive(Clone, Copy, Debug)]
-pub struct Budget {
+pub struct ByteBudget {
     pub bytes_max: usize,
     pub bytes_min: usize,
 }
@@ -67,10 +67,10 @@ pub(crate) struct Reads {
     pub bytes: usize,
 }
 
-impl Progress {
+impl ReadProgress {
     /// The progress of a fetch that hasn't read anything yet.
-    pub fn new(parts: Vec<FetchPartition>, budget: Option<Budget>) -> Progress {
-        Progress {
+    pub fn new(parts: Vec<FetchPartition>, budget: Option<ByteBudget>) -> ReadProgress {
+        ReadProgress {
             budget,
             parts,
             at: 0,
@@ -85,8 +85,8 @@ impl Progress {
     }
 
     /// The progress of a job with one search for each part.
-    pub(super) fn of_searches(parts: Vec<FetchPartition>, searches: Vec<Search>) -> Progress {
-        Progress { searches: Some(Searches::new(searches)), ..Progress::new(parts, None) }
+    pub(super) fn of_searches(parts: Vec<FetchPartition>, searches: Vec<Search>) -> ReadProgress {
+        ReadProgress { searches: Some(Searches::new(searches)), ..ReadProgress::new(parts, None) }
     }
 
     /// Resets the progress, so that reading begins again at the first partition. The caller must
@@ -214,7 +214,7 @@ pub struct FetchPartition {
     pub is_cold: bool,
     /// The stable offset at the partition's last read, if an open transaction held records back.
     pub held_at: Option<Offset>,
-    pub asked: Asked,
+    pub asked: RecordsWanted,
 }
 
 impl FetchPartition {
@@ -223,7 +223,7 @@ impl FetchPartition {
         partition: i32,
         group_id: Option<RaftGroupId>,
         error: ErrorCode,
-        asked: Asked,
+        asked: RecordsWanted,
     ) -> FetchPartition {
         FetchPartition {
             partition,
@@ -247,8 +247,9 @@ impl FetchPartition {
         search: &Search,
         offsets: Range<Offset>,
     ) -> FetchPartition {
-        let (key, goal) = (placement.key, Goal::Timestamp(search.timestamp()));
-        let asked = Asked { until: Some(offsets.end), ..Asked::all(key, offsets.start) };
+        let (key, goal) = (placement.key, ReadGoal::Timestamp(search.timestamp()));
+        let asked =
+            RecordsWanted { until: Some(offsets.end), ..RecordsWanted::all(key, offsets.start) };
         FetchPartition {
             reader: Some(Box::new(PartitionReader::new(key, goal, offsets.start, None))),
             ..FetchPartition::new(0, Some(placement.group), ErrorCode::NONE, asked)
@@ -273,7 +274,7 @@ impl FetchPartition {
     /// Creates the partition's reader if there is none and there is something to read. Returns the
     /// offset before which the reader must stop, or `None` if there is no reader.
     pub(super) fn begin(&mut self, partition: &Partition, cursors: &mut Cursors) -> Option<Offset> {
-        let Asked { key, offset, committed_only, until, .. } = self.asked;
+        let RecordsWanted { key, offset, committed_only, until, .. } = self.asked;
         let end = readable_end(partition, committed_only);
         self.held_at = (end < partition.high_watermark()).then_some(end);
         let end = until.map_or(end, |until| until.min(end));
@@ -290,7 +291,7 @@ impl FetchPartition {
             return None;
         }
         let cursor = cursors.remove(&(key, offset));
-        self.reader = Some(Box::new(PartitionReader::new(key, Goal::Batches, offset, cursor)));
+        self.reader = Some(Box::new(PartitionReader::new(key, ReadGoal::Batches, offset, cursor)));
         Some(end)
     }
 
@@ -314,7 +315,7 @@ pub(crate) fn readable_end(partition: &Partition, committed_only: bool) -> Offse
 
 /// The records that are wanted from a partition.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked {
+pub struct RecordsWanted {
     pub key: PartitionKey,
     pub offset: Offset,
     pub bytes_max: usize,
@@ -328,10 +329,17 @@ pub struct Asked {
     pub until: Option<Offset>,
 }
 
-impl Asked {
+impl RecordsWanted {
     /// All records from this offset on.
-    pub(super) fn all(key: PartitionKey, offset: Offset) -> Asked {
+    pub(super) fn all(key: PartitionKey, offset: Offset) -> RecordsWanted {
         let bytes_max = usize::MAX;
-        Asked { key, offset, bytes_max, committed_only: false, is_delayed: false, until: None }
+        RecordsWanted {
+            key,
+            offset,
+            bytes_max,
+            committed_only: false,
+            is_delayed: false,
+            until: None,
+        }
     }
 }

@@ -12,7 +12,7 @@ use crate::journal::format::{Entry, EntryHead};
 use crate::partition::Partition;
 use crate::partition::index::ReadStart;
 use crate::partition::older_runs::CachedRun;
-use crate::shard::api::fetch::chunks::{Chunks, Then};
+use crate::shard::api::fetch::chunks::{AfterChunk, Chunks};
 use crate::shard::api::fetch::sieve::Sieve;
 use crate::shard::log::Log;
 use crate::shard::replication::RaftGroup;
@@ -22,7 +22,7 @@ use hutong_protocol::model::position::{Offset, Position};
 
 /// The records that a reader looks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Goal {
+pub enum ReadGoal {
     /// All batches up to the size limit.
     Batches,
     /// The first run or block that may have a record with this timestamp or a later one.
@@ -33,7 +33,7 @@ pub enum Goal {
 #[derive(Clone, Debug)]
 pub struct PartitionReader {
     pub key: PartitionKey,
-    goal: Goal,
+    goal: ReadGoal,
     /// The offset of the next record to read.
     next: Offset,
     /// The offset before which the reader stops. It is set each time that the reader goes on.
@@ -54,7 +54,7 @@ pub struct PartitionReader {
     /// The first position since the partition's last records at which the reader found no valid
     /// entry and skipped ahead. That may just be the end of a segment. Whether records of this
     /// partition are missing there is only known when its next records are found.
-    passed: Option<Cursor>,
+    passed: Option<DiskCursor>,
     /// Whether the reader has used any bytes that were read from the disk or the bucket.
     used_chunks: bool,
     /// How many of `bytes` came from the disk or the bucket.
@@ -73,7 +73,7 @@ pub struct PartitionReader {
 
 /// Where on disk a reader continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cursor {
+pub struct DiskCursor {
     pub position: Position,
     /// The checksum of the entry before `position`. Without it, entries that recovery has truncated
     /// could be taken for valid ones. They may still lie after the last entry of a segment,
@@ -99,7 +99,7 @@ impl Piece {
 
 /// The outcome of one step of a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum ReadOutcome {
     Done,
     /// The reader needs the chunk of the journal at this position. That chunk isn't in memory, or
     /// isn't the one that the reader has just used. The readers of a request go through the journal
@@ -110,12 +110,17 @@ pub enum Step {
     },
     /// The entry on disk with the next records is damaged or missing. The reader can continue when
     /// it is repaired.
-    Damaged(Cursor),
+    Damaged(DiskCursor),
 }
 
 impl PartitionReader {
     /// A reader from `offset` on. The offset must lie between the log start and the high watermark.
-    pub fn new(key: PartitionKey, goal: Goal, offset: Offset, cursor: Option<Cursor>) -> Self {
+    pub fn new(
+        key: PartitionKey,
+        goal: ReadGoal,
+        offset: Offset,
+        cursor: Option<DiskCursor>,
+    ) -> Self {
         PartitionReader {
             key,
             goal,
@@ -150,7 +155,7 @@ impl PartitionReader {
 
     /// Lets a search go on at `offset`, for records with this timestamp or a later one.
     pub(super) fn search_on(&mut self, offset: Offset, timestamp: i64) {
-        self.goal = Goal::Timestamp(timestamp);
+        self.goal = ReadGoal::Timestamp(timestamp);
         if offset != self.next {
             self.next = offset;
             self.forget_place();
@@ -166,7 +171,7 @@ impl PartitionReader {
     /// Whether the reader searches for a timestamp, rather than reading the batches from an offset
     /// on.
     pub(crate) fn is_search(&self) -> bool {
-        self.goal != Goal::Batches
+        self.goal != ReadGoal::Batches
     }
 
     /// The offset of the next record to read.
@@ -199,12 +204,12 @@ impl PartitionReader {
     }
 
     /// The offset and the journal position at which the next fetch of this partition can continue.
-    pub fn cursor(&self) -> Option<(Offset, Cursor)> {
+    pub fn cursor(&self) -> Option<(Offset, DiskCursor)> {
         // After a damaged entry, the next reader must search again, so that it finds out where the
         // damage is.
         let scan = self.scan.filter(|_| self.passed.is_none());
         let previous_crc = self.previous_crc;
-        scan.map(|position| (self.next, Cursor { position, previous_crc }))
+        scan.map(|position| (self.next, DiskCursor { position, previous_crc }))
     }
 
     /// Whether an entry that names `previous_crc` as its predecessor's checksum follows the entry
@@ -223,7 +228,7 @@ impl PartitionReader {
             return false;
         }
         let (header, previous_crc) = (entry.header, self.previous_crc);
-        self.passed = Some(Cursor { position: header.position, previous_crc });
+        self.passed = Some(DiskCursor { position: header.position, previous_crc });
         let head = EntryHead { header, crc: entry.crc };
         group.judge().proven(&[head], entry.data(0..entry.used_bytes())) == 1
     }
@@ -231,10 +236,10 @@ impl PartitionReader {
     /// Skips the position `scan`, where no entry can be read. If the partition's index says that
     /// its next records come later, the reader continues there. Otherwise it continues after the
     /// damaged entry, or in the next segment.
-    fn pass(&mut self, group: &RaftGroup, partition: &Partition, scan: Position, then: Then) {
+    fn pass(&mut self, group: &RaftGroup, partition: &Partition, scan: Position, then: AfterChunk) {
         let mut next = group.log.journal.next_segment_start(scan);
-        self.passed.get_or_insert(Cursor { position: scan, previous_crc: self.previous_crc });
-        if let Then::Damaged(entry) = then
+        self.passed.get_or_insert(DiskCursor { position: scan, previous_crc: self.previous_crc });
+        if let AfterChunk::Damaged(entry) = then
             && self.continues(entry.previous_crc)
         {
             self.crc_before_damage.get_or_insert(entry.previous_crc);
@@ -264,15 +269,15 @@ impl PartitionReader {
     /// Handles the case that the partition's next records aren't found in the journal. If the
     /// reader has earlier records, it ends with those, and the next fetch meets the gap again.
     /// Otherwise it reports the damage.
-    fn missing(&mut self, scan: Position) -> Step {
-        let here = Cursor { position: scan, previous_crc: self.previous_crc };
+    fn missing(&mut self, scan: Position) -> ReadOutcome {
+        let here = DiskCursor { position: scan, previous_crc: self.previous_crc };
         self.scan = None;
         self.previous_crc = None;
         if self.bytes > 0 {
-            return Step::Done;
+            return ReadOutcome::Done;
         }
         self.crc_before_damage = None;
-        Step::Damaged(self.passed.take().unwrap_or(here))
+        ReadOutcome::Damaged(self.passed.take().unwrap_or(here))
     }
 
     /// Whether the reader has stopped because of the size limit.
@@ -287,11 +292,11 @@ impl PartitionReader {
         group: &RaftGroup,
         partition: &Partition,
         mut chunks: Option<&mut Chunks>,
-    ) -> Step {
+    ) -> ReadOutcome {
         let mut within = None;
         loop {
             if self.is_satisfied() || self.next >= self.end {
-                return Step::Done;
+                return ReadOutcome::Done;
             }
             // Committed entries may not be on this node's disk yet. All such entries are among the
             // recent entries of the cache, so they are read from there.
@@ -314,7 +319,7 @@ impl PartitionReader {
             let Some(chunk) =
                 chunk.filter(|chunk| *within.get_or_insert(chunk.start) == chunk.start)
             else {
-                return Step::Chunk { position: scan };
+                return ReadOutcome::Chunk { position: scan };
             };
             self.used_chunks = true;
             if scan == chunk.end {
@@ -324,7 +329,7 @@ impl PartitionReader {
             }
             let Some((entry, buffer_at)) = chunk.entry(scan, self.crc_before_damage.is_none())
             else {
-                self.pass(group, partition, scan, Then::NextSegment);
+                self.pass(group, partition, scan, AfterChunk::NextSegment);
                 continue;
             };
             if !self.continues(entry.header.previous_crc) && !self.crosses_break(group, &entry) {
@@ -343,7 +348,7 @@ impl PartitionReader {
                 self.passed = None;
                 let place = buffer_at + data.start..buffer_at + data.end;
                 if !self.take_from_disk(&buffer, place, run.last_offset, run.max_timestamp) {
-                    return Step::Done;
+                    return ReadOutcome::Done;
                 }
             }
             self.go_behind(previous_crc, crc, group.log.journal.entry_start(end));
@@ -381,7 +386,7 @@ impl PartitionReader {
     /// Lets a search by timestamp skip older records. `from` maps an offset and the timestamp to
     /// the first offset that may be late enough. Returns whether the reader has moved.
     pub(super) fn skips_older(&mut self, from: impl FnOnce(Offset, i64) -> Offset) -> bool {
-        let Goal::Timestamp(wanted) = self.goal else { return false };
+        let ReadGoal::Timestamp(wanted) = self.goal else { return false };
         let (before, end) = (self.next, self.end);
         self.begin_again(from(before, wanted));
         self.end = end;
@@ -391,7 +396,8 @@ impl PartitionReader {
     /// Skips a block that is empty, or older than the timestamp that is searched for. Returns
     /// whether the reader is now past the block.
     pub fn skips(&mut self, block: &Block) -> bool {
-        let is_older = matches!(self.goal, Goal::Timestamp(wanted) if block.max_timestamp < wanted);
+        let is_older =
+            matches!(self.goal, ReadGoal::Timestamp(wanted) if block.max_timestamp < wanted);
         self.forget_place();
         if is_older || block.bytes == 0 {
             self.next = block.next;
@@ -408,7 +414,7 @@ impl PartitionReader {
         let end = if self.is_search() { self.end } else { block.next };
         let block = block.within(self.next..end);
         let place = block.batches(buffer.bytes());
-        let Goal::Timestamp(wanted) = self.goal else {
+        let ReadGoal::Timestamp(wanted) = self.goal else {
             let last_offset = Offset(block.next.0 - 1);
             return self.take_from_disk(buffer, place, last_offset, block.max_timestamp);
         };
@@ -428,9 +434,9 @@ impl PartitionReader {
     /// for.
     pub(crate) fn is_satisfied(&self) -> bool {
         match self.goal {
-            Goal::Batches if self.bytes == 0 && self.first_at_any_size => false,
-            Goal::Batches => self.bytes >= self.bytes_max,
-            Goal::Timestamp(_) => self.bytes > 0,
+            ReadGoal::Batches if self.bytes == 0 && self.first_at_any_size => false,
+            ReadGoal::Batches => self.bytes >= self.bytes_max,
+            ReadGoal::Timestamp(_) => self.bytes > 0,
         }
     }
 
@@ -470,7 +476,7 @@ impl PartitionReader {
         self.passed = None;
     }
 
-    fn take_recent(&mut self, group: &RaftGroup, partition: &Partition, at: usize) -> Step {
+    fn take_recent(&mut self, group: &RaftGroup, partition: &Partition, at: usize) -> ReadOutcome {
         self.scan = None;
         self.previous_crc = None;
         for run in partition.index.recent_from(at) {
@@ -483,7 +489,7 @@ impl PartitionReader {
                 break;
             }
         }
-        Step::Done
+        ReadOutcome::Done
     }
 
     /// Like `take_run`, for a run that was read from the disk or the bucket.
@@ -508,7 +514,7 @@ impl PartitionReader {
         last_offset: Offset,
         max_timestamp: i64,
     ) -> bool {
-        if let Goal::Timestamp(wanted) = self.goal
+        if let ReadGoal::Timestamp(wanted) = self.goal
             && max_timestamp < wanted
         {
             self.next = Offset(last_offset.0 + 1);

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::shard::api::fetch::context::{FetchContext, moved_place};
-use crate::shard::api::fetch::job::{Fetch, Job, Named};
+use crate::shard::api::fetch::job::{Fetch, Job, NamedTopic};
 use crate::shard::api::fetch::progress::FetchPartition;
 use crate::shard::api::fetch::racks::send_to_leader;
 use crate::shard::api::fetch::reader::{PartitionReader, Piece};
@@ -49,8 +49,8 @@ pub fn fetch_response(job: &Job, fetch: &Fetch, context: &FetchContext<'_>) -> V
     let mut rest = job.progress.parts.iter();
     for (named, count) in &fetch.topics {
         match named {
-            Named::Name(name) => encoder.topic(name, [0; 16], *count),
-            Named::Id(id) => encoder.topic("", id.0, *count),
+            NamedTopic::Name(name) => encoder.topic(name, [0; 16], *count),
+            NamedTopic::Id(id) => encoder.topic("", id.0, *count),
         }
         for part in rest.by_ref().take(*count) {
             let mut header = partition_header(part, context);
@@ -104,13 +104,13 @@ fn arrival(
 #[cold]
 fn follow_move(
     header: &mut FetchPartitionHeader,
-    named: &Named,
+    named: &NamedTopic,
     part: &FetchPartition,
     context: &FetchContext<'_>,
 ) {
     let topic = match named {
-        Named::Name(name) => context.catalog.topic(name.as_bytes()),
-        Named::Id(id) => context.catalog.topic_by_id(id),
+        NamedTopic::Name(name) => context.catalog.topic(name.as_bytes()),
+        NamedTopic::Id(id) => context.catalog.topic_by_id(id),
     };
     if let Some(moved) = topic.and_then(|topic| moved_place(topic, part.partition, part.asked.key))
     {

@@ -31,7 +31,7 @@ pub(crate) struct Searches {
 /// The search in one partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Search {
-    wanted: Wanted,
+    wanted: SearchGoal,
     /// The timestamp that a record must reach in the present pass through the partition.
     timestamp: i64,
     guesses_left: u8,
@@ -39,7 +39,7 @@ pub(crate) struct Search {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Wanted {
+enum SearchGoal {
     First,
     Largest,
 }
@@ -102,13 +102,13 @@ impl Searches {
 impl Search {
     /// A search for the first record with this timestamp or a later one.
     pub(super) fn first_from(timestamp: i64) -> Search {
-        Search { wanted: Wanted::First, timestamp, guesses_left: 0, found: None }
+        Search { wanted: SearchGoal::First, timestamp, guesses_left: 0, found: None }
     }
 
     /// A search for the first record with the largest timestamp.
     pub(super) fn largest(log: &Log, partition: &Partition) -> Search {
         let timestamp = guess(log, partition, i64::MAX).unwrap_or(0);
-        Search { wanted: Wanted::Largest, timestamp, guesses_left: GUESSES_MAX, found: None }
+        Search { wanted: SearchGoal::Largest, timestamp, guesses_left: GUESSES_MAX, found: None }
     }
 
     /// The timestamp with which the search begins.
@@ -119,7 +119,7 @@ impl Search {
     /// Looks for the wanted record among these batches, from the offset `from` on.
     fn note(&mut self, pieces: &[Piece], from: Offset, bytes_left: &mut u64) {
         let mut all = pieces.iter().map(Piece::bytes);
-        let Wanted::Largest = self.wanted else {
+        let SearchGoal::Largest = self.wanted else {
             self.found =
                 all.find_map(|bytes| first_from(bytes, from.0, self.timestamp, bytes_left));
             return;
@@ -141,8 +141,8 @@ impl Search {
     fn still_wanted(&self) -> Option<i64> {
         match (self.wanted, self.found) {
             (_, None) => Some(self.timestamp),
-            (Wanted::First, Some(_)) => None,
-            (Wanted::Largest, Some(best)) => {
+            (SearchGoal::First, Some(_)) => None,
+            (SearchGoal::Largest, Some(best)) => {
                 Some(best.timestamp.checked_add(1)?.max(self.timestamp))
             }
         }

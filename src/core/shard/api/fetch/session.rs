@@ -11,7 +11,7 @@ use kafka_protocol::messages::FetchRequest;
 
 use crate::shard::api::fetch::context::FetchContext;
 use crate::shard::api::fetch::ids::JobId;
-use crate::shard::api::fetch::job::{Named, Wanted, is_follower, push_partition};
+use crate::shard::api::fetch::job::{NamedTopic, RequestedPartition, is_follower, push_partition};
 use crate::shard::api::fetch::progress::FetchPartition;
 use crate::shard::api::fetch::response::partition_header;
 use hutong_protocol::kafka::fetch::{FIRST_SESSION_EPOCH, READ_COMMITTED};
@@ -20,11 +20,11 @@ use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
 
 /// A partition as a fetch names it.
-pub type Name = (Named, i32);
+pub type FetchedPartition = (NamedTopic, i32);
 
 /// The sleeping partitions of all fetch sessions, which their consumers have read to the end. The
 /// key is the partition and the session id. The value is its name in requests and its Raft group.
-pub(crate) type Sleepers = BTreeMap<(PartitionKey, i32), (Name, RaftGroupId)>;
+pub(crate) type Sleepers = BTreeMap<(PartitionKey, i32), (FetchedPartition, RaftGroupId)>;
 
 /// A fetch session. Its maps are B-trees, because a client chooses their keys and could cause
 /// collisions in a hash map.
@@ -41,11 +41,11 @@ pub struct FetchSession {
     pub used: Time,
     /// The id of the fetch session's latest request, until that is answered.
     pub job: Option<JobId>,
-    partitions: BTreeMap<Name, Cached>,
+    partitions: BTreeMap<FetchedPartition, Cached>,
     /// The partitions that aren't idle, in the order in which they are read.
-    awake: BTreeMap<u64, Name>,
+    awake: BTreeMap<u64, FetchedPartition>,
     last_turn: u64,
-    checked: Option<Checked>,
+    checked: Option<CheckInputs>,
 }
 
 /// The offsets of a partition that its client was last told.
@@ -58,7 +58,7 @@ struct ToldOffsets {
 
 #[derive(Debug)]
 struct Cached {
-    wanted: Wanted,
+    wanted: RequestedPartition,
     /// The partition's rank in the session's round-robin order. Lower values are read first.
     turn: u64,
     told: Option<ToldOffsets>,
@@ -69,7 +69,7 @@ struct Cached {
 /// Everything on which the checks of a partition depend: whether it exists, is led here in the
 /// client's epoch, and may be read. While this stays the same, idle partitions need no new check.
 #[derive(Debug, PartialEq, Eq)]
-struct Checked {
+struct CheckInputs {
     catalog_version: u64,
     led: Vec<(RaftGroupId, Term)>,
     /// The client's connection, since a different one may come from a host with other rights.
@@ -103,9 +103,9 @@ impl FetchSession {
 
     /// Adds or changes the partitions that a request names, and removes those that it forgets.
     pub fn update(&mut self, request: &FetchRequest, sleepers: &mut Sleepers) {
-        let wanted_of = Wanted::of(request);
+        let wanted_of = RequestedPartition::of(request);
         for topic in &request.topics {
-            let named = Named::new(self.by_id, &topic.topic, topic.topic_id.as_bytes());
+            let named = NamedTopic::new(self.by_id, &topic.topic, topic.topic_id.as_bytes());
             for partition in &topic.partitions {
                 let (name, wanted) = ((named.clone(), partition.partition), wanted_of(partition));
                 if let Some(cached) = self.wake(&name, sleepers) {
@@ -119,7 +119,7 @@ impl FetchSession {
             }
         }
         for topic in &request.forgotten_topics_data {
-            let named = Named::new(self.by_id, &topic.topic, topic.topic_id.as_bytes());
+            let named = NamedTopic::new(self.by_id, &topic.topic, topic.topic_id.as_bytes());
             for &partition in &topic.partitions {
                 let Some(cached) = self.partitions.remove(&(named.clone(), partition)) else {
                     continue;
@@ -132,7 +132,7 @@ impl FetchSession {
         }
     }
 
-    /// Wakes all idle partitions, so that they are checked again, if anything in `Checked` has
+    /// Wakes all idle partitions, so that they are checked again, if anything in `CheckInputs` has
     /// changed since the session's last request.
     pub fn check_again(
         &mut self,
@@ -145,7 +145,7 @@ impl FetchSession {
         let led = context.groups.iter();
         let led =
             led.filter(|group| group.log.is_serving() || names_rack && group.serves_own_rack());
-        let checked = Some(Checked {
+        let checked = Some(CheckInputs {
             catalog_version: context.catalog.version,
             led: led.map(|group| (group.log.id, group.log.replica.term())).collect(),
             connection,
@@ -159,7 +159,7 @@ impl FetchSession {
     }
 
     /// The partitions that a fetch must read, in their order.
-    pub(crate) fn awake(&self) -> impl Iterator<Item = (&Name, Wanted)> {
+    pub(crate) fn awake(&self) -> impl Iterator<Item = (&FetchedPartition, RequestedPartition)> {
         self.awake.values().map(|name| (name, self.partitions[name].wanted))
     }
 
@@ -167,7 +167,7 @@ impl FetchSession {
     /// fetch that is already waiting.
     pub(crate) fn rouse(
         &mut self,
-        name: &Name,
+        name: &FetchedPartition,
         place: (PartitionKey, RaftGroupId),
         sleepers: &mut Sleepers,
     ) -> FetchPartition {
@@ -187,7 +187,7 @@ impl FetchSession {
         }
     }
 
-    fn wake(&mut self, name: &Name, sleepers: &mut Sleepers) -> Option<&mut Cached> {
+    fn wake(&mut self, name: &FetchedPartition, sleepers: &mut Sleepers) -> Option<&mut Cached> {
         let cached = self.partitions.get_mut(name)?;
         if let Some(key) = cached.asleep.take() {
             let (name, _) = sleepers.remove(&(key, self.id)).expect("it sleeps");
@@ -200,7 +200,7 @@ impl FetchSession {
     /// fetch, and remembers the offsets that the client is told.
     pub(crate) fn keep_changed(
         &mut self,
-        topics: &mut Vec<(Named, usize)>,
+        topics: &mut Vec<(NamedTopic, usize)>,
         parts: &mut Vec<FetchPartition>,
         context: &FetchContext<'_>,
         sleepers: &mut Sleepers,
@@ -221,7 +221,7 @@ impl FetchSession {
     /// sleep if it was read to its end. Returns whether the response must have this partition.
     fn tell(
         &mut self,
-        name: Name,
+        name: FetchedPartition,
         part: &FetchPartition,
         context: &FetchContext<'_>,
         sleepers: &mut Sleepers,

@@ -8,7 +8,7 @@ use crate::shard::api::fetch::blocks::BlockOf;
 use crate::shard::api::fetch::context::ReadContext;
 use crate::shard::api::fetch::ids::PartId;
 use crate::shard::api::fetch::pack_cache::Cached;
-use crate::shard::api::fetch::progress::{Budget, FetchPartition, Progress, Reads};
+use crate::shard::api::fetch::progress::{ByteBudget, FetchPartition, ReadProgress, Reads};
 use crate::shard::api::fetch::reader::PartitionReader;
 use crate::shard::api::fetch::source::RecordSource;
 use crate::shard::replication::RaftGroup;
@@ -22,12 +22,12 @@ impl RecordSource {
     pub(super) fn take_settled(
         &mut self,
         id: PartId,
-        progress: &mut Progress,
+        progress: &mut ReadProgress,
         group: &RaftGroup,
         partition: &Partition,
         context: &mut ReadContext<'_>,
     ) -> bool {
-        let Progress { budget, parts, taken, reads, .. } = progress;
+        let ReadProgress { budget, parts, taken, reads, .. } = progress;
         let (is_only_part, bytes_max) = (parts.len() == 1, context.memory.fetch_response);
         let (part, key) = (&mut parts[id.part], partition.key);
         // If a lost dense file has left a gap in a compacted partition, the records before the gap
@@ -137,7 +137,7 @@ impl RecordSource {
         &mut self,
         part: &mut FetchPartition,
         group: &RaftGroup,
-        budget: Option<Budget>,
+        budget: Option<ByteBudget>,
         response_bytes_max: usize,
         taken: &mut usize,
         reads: &mut Reads,
@@ -182,7 +182,7 @@ impl RecordSource {
     /// Reads ahead for the partitions whose blocks don't fit into this response. In a kept segment
     /// their runs lie between those that are read anyway, so they cost little and serve the
     /// consumer's next fetches.
-    pub(super) fn read_along(&mut self, progress: &Progress, context: &mut ReadContext<'_>) {
+    pub(super) fn read_along(&mut self, progress: &ReadProgress, context: &mut ReadContext<'_>) {
         let groups = context.groups;
         let blocks = progress.parts.iter().filter(|part| !part.needs_block).filter_map(|part| {
             let (group, key, reader) = (part.group_id?, part.asked.key, part.reader.as_ref()?);
@@ -196,7 +196,7 @@ impl RecordSource {
     pub(super) fn on_block(
         &mut self,
         id: PartId,
-        progress: &mut Progress,
+        progress: &mut ReadProgress,
         of: &BlockOf,
         has_failed: bool,
         context: &mut ReadContext<'_>,
@@ -218,7 +218,7 @@ impl RecordSource {
 /// Whether a fetch stops reading before this block. The next fetch then begins with the whole
 /// block, so that it is read only once.
 fn has_enough(
-    budget: Option<Budget>,
+    budget: Option<ByteBudget>,
     taken: usize,
     reads: &Reads,
     reader: &PartitionReader,

@@ -1,6 +1,6 @@
 //! Reads the records of a list of partitions, from the journal cache or from disk.
 //!
-//! This code knows no request and sends no response. Its caller keeps a `Progress`, and calls
+//! This code knows no request and sends no response. Its caller keeps a `ReadProgress`, and calls
 //! `read` again when a chunk, a block or a repair that the job waited for has come.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -11,8 +11,8 @@ use crate::shard::api::fetch::chunks::{Chunks, For};
 use crate::shard::api::fetch::context::ReadContext;
 use crate::shard::api::fetch::ids::{JobId, PartId};
 use crate::shard::api::fetch::pack_cache::PackCache;
-use crate::shard::api::fetch::progress::{Cursors, FetchPartition, Progress};
-use crate::shard::api::fetch::reader::{Cursor, PartitionReader, Step};
+use crate::shard::api::fetch::progress::{Cursors, FetchPartition, ReadProgress};
+use crate::shard::api::fetch::reader::{DiskCursor, PartitionReader, ReadOutcome};
 use crate::shard::boundary::output::Output;
 use crate::shard::repair::FoundBy;
 use crate::shard::replication::RaftGroup;
@@ -62,11 +62,11 @@ impl RecordSource {
     pub fn read(
         &mut self,
         job: JobId,
-        progress: &mut Progress,
+        progress: &mut ReadProgress,
         is_crowded: bool,
         context: &mut ReadContext<'_>,
     ) -> bool {
-        if is_crowded && let Progress { at: 0, budget: Some(budget), .. } = progress {
+        if is_crowded && let ReadProgress { at: 0, budget: Some(budget), .. } = progress {
             budget.bytes_max = budget.bytes_max.min(DENSE_BLOCK_BYTES);
             budget.bytes_min = budget.bytes_min.min(DENSE_BLOCK_BYTES / 2);
         }
@@ -88,7 +88,7 @@ impl RecordSource {
     fn catch_up(
         &mut self,
         job: JobId,
-        progress: &mut Progress,
+        progress: &mut ReadProgress,
         is_crowded: bool,
         context: &mut ReadContext<'_>,
     ) -> bool {
@@ -127,7 +127,7 @@ impl RecordSource {
     pub(super) fn step_part(
         &mut self,
         id: PartId,
-        progress: &mut Progress,
+        progress: &mut ReadProgress,
         allowed: bool,
         context: &mut ReadContext<'_>,
     ) {
@@ -140,7 +140,7 @@ impl RecordSource {
     fn step_once(
         &mut self,
         id: PartId,
-        progress: &mut Progress,
+        progress: &mut ReadProgress,
         allowed: bool,
         context: &mut ReadContext<'_>,
     ) -> bool {
@@ -210,7 +210,7 @@ impl RecordSource {
     fn take_journal(
         &mut self,
         id: PartId,
-        progress: &mut Progress,
+        progress: &mut ReadProgress,
         allowed: bool,
         group: &RaftGroup,
         partition: &Partition,
@@ -222,15 +222,15 @@ impl RecordSource {
         let step = reader.step(group, partition, allowed.then_some(&mut self.chunks));
         progress.taken += reader.bytes - before;
         match step {
-            Step::Done => {
+            ReadOutcome::Done => {
                 progress.behind.done(allowed && reader.is_full());
                 self.keep_cursor(part);
             }
-            Step::Chunk { position } => {
+            ReadOutcome::Chunk { position } => {
                 let there = allowed && self.chunks.find(group.log.id, position).is_some();
                 progress.behind.put(id.part, group.log.id, position, there || !allowed);
             }
-            Step::Damaged(Cursor { position, previous_crc }) => {
+            ReadOutcome::Damaged(DiskCursor { position, previous_crc }) => {
                 let offset = reader.next_offset();
                 // The reader may have skipped this damaged entry long ago. If the partition's
                 // records there have been settled since, they need no repair.

@@ -7,28 +7,28 @@
 
 use std::collections::BTreeMap;
 
-use crate::dense::gather::{Gather, Read, SweptBlock};
+use crate::dense::gather::{AlignedRead, Gather, SweptBlock};
 use crate::journal::buffer::Buffer;
 use crate::shard::api::fetch::blocks::BlockOf;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
 /// Identifies a dense file among those of all Raft groups.
-type Name = (RaftGroupId, DenseId);
+type DenseFileKey = (RaftGroupId, DenseId);
 
 /// One disk read of a *sweep*, which reads several scattered blocks of one file together.
 pub(super) struct SweepRead {
-    pub name: Name,
+    pub name: DenseFileKey,
     /// The number that identifies the joint read of scattered blocks to which this disk read
     /// belongs.
     pub sweep: u64,
-    pub read: Read,
+    pub read: AlignedRead,
 }
 
 /// A shard's joint reads of scattered blocks (*sweeps*), and the blocks that wait to join one.
 #[derive(Debug)]
 pub(crate) struct Sweeps {
     /// For each file, how many blocks' lists of runs are still being read.
-    expected: BTreeMap<Name, usize>,
+    expected: BTreeMap<DenseFileKey, usize>,
     /// The scattered blocks that wait to be read together, oldest first, each with its list of
     /// runs.
     listed: Vec<(BlockOf, Buffer)>,
@@ -43,15 +43,15 @@ pub(crate) struct Sweeps {
 
 #[derive(Debug)]
 struct Sweep {
-    name: Name,
+    name: DenseFileKey,
     gather: Gather<Buffer>,
     bytes: usize,
     /// How many disk reads for these scattered blocks are under way.
     reads: usize,
-    next: Option<Read>,
+    next: Option<AlignedRead>,
 }
 
-fn name(of: &BlockOf) -> Name {
+fn name(of: &BlockOf) -> DenseFileKey {
     (of.group, of.block.file)
 }
 
@@ -138,7 +138,7 @@ impl Sweeps {
     pub(crate) fn on_read(
         &mut self,
         number: u64,
-        read: &Read,
+        read: &AlignedRead,
         buffer: Option<Buffer>,
     ) -> Vec<(BlockOf, Option<Buffer>)> {
         let sweep = self.running.get_mut(&number).expect("a sweep stays while it has reads");

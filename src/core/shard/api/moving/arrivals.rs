@@ -5,7 +5,7 @@
 //! shows the source where to continue.
 
 use super::intake::Fitting;
-use super::room::Room;
+use super::room::RangeRoom;
 use super::{Moving, is_led};
 use crate::metadata::Move;
 use crate::moves::{Adoption, Arrival, Body, Envelope, Header, Holding, Offer};
@@ -24,11 +24,11 @@ pub(super) struct Offered {
     serial: u64,
     target: RaftGroupId,
     term: Term,
-    stage: Stage,
+    stage: ArrivalStage,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum ArrivalStage {
     /// The offer waits until the journal can take it, and the disks have room.
     New { header: Header, offer: Offer },
     /// The offer has passed its checks. A state snapshot waits here until the target has become a
@@ -53,7 +53,7 @@ impl Moving<'_> {
         if !header.ends.is_empty() && self.catalog.level() < FeatureLevel::SOURCE_ENDS {
             return;
         }
-        let (term, stage) = (log.replica.term(), Stage::New { header, offer });
+        let (term, stage) = (log.replica.term(), ArrivalStage::New { header, offer });
         self.state.offers.insert(copy, Offered { source, serial, target, term, stage });
         self.measure_disk();
     }
@@ -77,7 +77,7 @@ impl Moving<'_> {
     /// range.
     pub(super) fn take_offers(&mut self) {
         let mut offers = Vec::from_iter(std::mem::take(&mut self.state.offers));
-        offers.sort_by_key(|(_, offered)| matches!(offered.stage, Stage::New { .. }));
+        offers.sort_by_key(|(_, offered)| matches!(offered.stage, ArrivalStage::New { .. }));
         for (copy, mut offered) in offers {
             let log = self.groups.get(offered.target).map(|group| &group.log);
             let is_current =
@@ -99,22 +99,22 @@ impl Moving<'_> {
     fn step(&mut self, moving: &Move, offered: &mut Offered) -> Option<Body> {
         let (now, has_deadline) = (self.now, self.deadline_of(moving).is_some());
         let log = &mut self.groups.get_mut(offered.target)?.log;
-        if !matches!(offered.stage, Stage::Applied(_)) && log.has_unapplied_moves() {
+        if !matches!(offered.stage, ArrivalStage::Applied(_)) && log.has_unapplied_moves() {
             return None;
         }
-        if let Stage::New { header, offer: Offer::CopiedRange(_) } = &offered.stage {
+        if let ArrivalStage::New { header, offer: Offer::CopiedRange(_) } = &offered.stage {
             if is_busy(log, now.time) {
                 return None;
             }
             match self.room_for(moving, header) {
-                Room::Enough => {}
-                Room::Later => return None,
-                Room::Lacking => return Some(Body::Refuses(Cancellation::NoSpace)),
+                RangeRoom::Enough => {}
+                RangeRoom::Later => return None,
+                RangeRoom::Lacking => return Some(Body::Refuses(Cancellation::NoSpace)),
             }
         }
         let log = &mut self.groups.get_mut(offered.target)?.log;
-        match std::mem::replace(&mut offered.stage, Stage::Taken) {
-            Stage::New { header, offer } => {
+        match std::mem::replace(&mut offered.stage, ArrivalStage::Taken) {
+            ArrivalStage::New { header, offer } => {
                 match Fitting::of(log, moving, header, offer, has_deadline) {
                     Ok(Some(fitting)) => {
                         for opened in &fitting.open {
@@ -123,34 +123,34 @@ impl Moving<'_> {
                                 self.transactions.leader(log, self.cluster, self.connections, now);
                             leader?.ask_to_inherit(caller, opened, now);
                         }
-                        offered.stage = Stage::Fits(fitting);
+                        offered.stage = ArrivalStage::Fits(fitting);
                     }
                     Ok(None) => {}
                     Err(why) => return Some(Body::Refuses(why)),
                 }
                 self.step(moving, offered)
             }
-            Stage::Fits(fitting) => {
+            ArrivalStage::Fits(fitting) => {
                 if !fitting.open.is_empty() {
                     let leader = log.leaders.transactions.leader.as_mut();
                     if !leader.is_some_and(|leader| leader.inherit_all(&fitting.open, moving.copy))
                     {
-                        offered.stage = Stage::Fits(fitting);
+                        offered.stage = ArrivalStage::Fits(fitting);
                         return None;
                     }
                     // Queue the records that open these transactions in the target first. They must
                     // precede the copy's adoption in the journal.
-                    log.take_decisions::<transactions::Leader>();
+                    log.take_decisions::<transactions::TransactionLeader>();
                 }
                 fitting.queue(log, moving.copy);
                 self.step(moving, offered)
             }
-            Stage::Taken => {
-                offered.stage = Stage::Applied(log.applied().index);
+            ArrivalStage::Taken => {
+                offered.stage = ArrivalStage::Applied(log.applied().index);
                 self.step(moving, offered)
             }
-            Stage::Applied(index) => {
-                offered.stage = Stage::Applied(index);
+            ArrivalStage::Applied(index) => {
+                offered.stage = ArrivalStage::Applied(index);
                 self.holding(offered.target, moving.copy, index).map(Body::Holds)
             }
         }

@@ -4,7 +4,7 @@
 use super::Moving;
 use crate::metadata::{Move, PartitionPlacement};
 use crate::moves::CopiedRange;
-use crate::shard::api::fetch::{FetchContext, Found, Read, ReadFor};
+use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, FetchContext, ReadFor};
 use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{OFFSET_END, filler};
@@ -14,7 +14,7 @@ use hutong_protocol::model::position::Offset;
 
 /// The state of reading a moving partition at its source.
 #[derive(Debug, Default)]
-pub(super) struct Reading {
+pub(super) struct RangeReading {
     pub is_under_way: bool,
     /// The partition's high watermark when the last read began.
     until: Offset,
@@ -23,10 +23,14 @@ pub(super) struct Reading {
     gap: Option<(Offset, Offset)>,
 }
 
-impl Reading {
+impl RangeReading {
     /// Makes the next copied range for a copy that ends at `from`, and says whether it reaches the
     /// end of the partition. `None` if the read has found no batch, and must be continued.
-    pub fn copied_range(&mut self, found: &Found, from: Offset) -> Option<(CopiedRange, bool)> {
+    pub fn copied_range(
+        &mut self,
+        found: &BrokerReadResult,
+        from: Offset,
+    ) -> Option<(CopiedRange, bool)> {
         let (mut bytes, mut epoch, mut end) = (Vec::new(), None, from.0);
         for (batch, header) in found.batches().filter(|(_, header)| header.base_offset >= from.0) {
             // A range ends where the leader epoch changes, because it becomes one run, and a dense
@@ -57,18 +61,18 @@ impl Moving<'_> {
         &mut self,
         place: PartitionPlacement,
         moving: &Move,
-        reading: &mut Reading,
+        reading: &mut RangeReading,
         from: Offset,
-    ) -> Option<Result<Found, ErrorCode>> {
+    ) -> Option<Result<BrokerReadResult, ErrorCode>> {
         let partition = self.led(place.group)?.partitions.by_key(place.key)?;
         let behind_gap = reading.gap.filter(|(at, _)| *at == from).map_or(from, |(_, next)| next);
         reading.until = partition.high_watermark();
         let offsets = behind_gap.max(partition.log_start()).0..reading.until.0;
         if offsets.is_empty() {
-            return Some(Ok(Found::nothing(offsets)));
+            return Some(Ok(BrokerReadResult::nothing(offsets)));
         }
         let bytes_max = Some(MOVE_PART_BYTES);
-        let read = Read { place, offsets, bytes_max, committed_only: false, since: None };
+        let read = BrokerRead { place, offsets, bytes_max, committed_only: false, since: None };
         let mut context = FetchContext {
             memory: &self.config.memory,
             catalog: self.catalog,

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use super::Moving;
 use super::coordinators::Questions;
-use super::copied_ranges::Reading;
+use super::copied_ranges::RangeReading;
 use crate::journal::format::checksum;
 use crate::metadata::{Handover, Move, MoveChange, PartitionPlacement};
 use crate::moves::{Body, Envelope, Fence, Header, Holding, Offer, SourceEnds, StateSnapshotPart};
 use crate::partition::Partition;
-use crate::shard::api::fetch::Found;
+use crate::shard::api::fetch::BrokerReadResult;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::Log;
 use crate::shard::log::moves::sizes;
@@ -72,7 +72,7 @@ pub(super) struct Departure {
     answered_at: Time,
     /// When the next step is taken.
     due: Time,
-    reading: Reading,
+    reading: RangeReading,
     /// Whether the last copied range reached the partition's end at the time of the read.
     is_near: bool,
     unreadable_since: Option<Time>,
@@ -124,7 +124,7 @@ impl Departure {
             offered_at: None,
             answered_at: now,
             due: now,
-            reading: Reading::default(),
+            reading: RangeReading::default(),
             is_near: false,
             unreadable_since: None,
             waiting_since: None,
@@ -461,7 +461,7 @@ impl Moving<'_> {
         &mut self,
         departure: &mut Departure,
         moving: &Move,
-        read: Result<Found, ErrorCode>,
+        read: Result<BrokerReadResult, ErrorCode>,
     ) {
         let now = self.now.time;
         let Ok(found) = read else {

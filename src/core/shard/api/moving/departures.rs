@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use super::departure::Departure;
 use super::{Moves, Moving, is_led};
 use crate::metadata::{Catalog, Move};
-use crate::moves::{Fence, Record};
+use crate::moves::{Fence, MoveRecord};
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::Log;
 use crate::shard::log::moves::sizes;
-use hutong_protocol::kafka::move_fields::Progress;
+use hutong_protocol::kafka::move_fields::MoveProgress;
 use hutong_protocol::limits::SLICE_ITEMS;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::moves::Obstacle;
@@ -23,12 +23,12 @@ const DEPARTURES_MAX: usize = 32;
 
 impl Moves {
     /// How far a move is. `log` is that of its source, which this shard leads.
-    pub(crate) fn progress(&self, moving: &Move, log: &Log) -> Option<Progress> {
+    pub(crate) fn progress(&self, moving: &Move, log: &Log) -> Option<MoveProgress> {
         let partition = log.partitions.by_key(moving.from)?;
         let departure = self.departures.get(&moving.copy);
         let (bytes, bytes_left) = sizes(log, partition, departure.map(|departure| departure.end));
         let obstacle = departure.map_or(Some(Obstacle::Turn), |departure| departure.obstacle);
-        Some(Progress { bytes, bytes_left, obstacle })
+        Some(MoveProgress { bytes, bytes_left, obstacle })
     }
 }
 
@@ -62,9 +62,9 @@ impl Moving<'_> {
             let unerased = deadlines
                 .iter()
                 .filter(|(key, until)| until.is_none() && self.catalog.was_deleted(**key));
-            let erased = unerased.map(|(key, _)| Record::Erase(*key, end));
+            let erased = unerased.map(|(key, _)| MoveRecord::Erase(*key, end));
             let records =
-                Vec::from_iter(erased.chain(deleted.map(Record::Forgotten)).take(SLICE_ITEMS));
+                Vec::from_iter(erased.chain(deleted.map(MoveRecord::Forgotten)).take(SLICE_ITEMS));
             forgets |= !records.is_empty();
             if !records.is_empty() && !log.has_unapplied_moves() && !log.refuses_records(0) {
                 log.record_moves(&records, None);
@@ -132,11 +132,11 @@ impl Moving<'_> {
 
 /// The record that lifts a fence, if the catalog shows that the fence's attempt is over. An
 /// outdated catalog never shows that too early, so the fence is safe with it.
-fn lifted(catalog: &Catalog, key: PartitionKey, fence: &Fence) -> Option<Record> {
+fn lifted(catalog: &Catalog, key: PartitionKey, fence: &Fence) -> Option<MoveRecord> {
     if catalog.was_deleted(key) {
-        return Some(Record::Unfenced { key, left_by: catalog.version });
+        return Some(MoveRecord::Unfenced { key, left_by: catalog.version });
     }
     let is_over = catalog.was_deleted(fence.copy)
         || catalog.move_to(fence.copy).is_some_and(|moving| moving.attempt > fence.attempt);
-    is_over.then_some(Record::Unfenced { key, left_by: 0 })
+    is_over.then_some(MoveRecord::Unfenced { key, left_by: 0 })
 }

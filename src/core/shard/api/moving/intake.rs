@@ -4,7 +4,9 @@
 use super::copied_ranges;
 use crate::journal::format::checksum;
 use crate::metadata::Move;
-use crate::moves::{Arrival, CopiedRange, Header, Offer, Record, StateSnapshot, StateSnapshotPart};
+use crate::moves::{
+    Arrival, CopiedRange, Header, MoveRecord, Offer, StateSnapshot, StateSnapshotPart,
+};
 use crate::partition::Partition;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::{Log, moves};
@@ -18,7 +20,7 @@ use hutong_protocol::model::position::Offset;
 #[derive(Debug)]
 pub(super) struct Fitting {
     log_start: Offset,
-    records: Vec<Record>,
+    records: Vec<MoveRecord>,
     copied_range: Option<CopiedRange>,
     /// The partition's open transactions, if this offer completes the state snapshot.
     pub open: Vec<Opened>,
@@ -45,20 +47,23 @@ impl Fitting {
             return if is_over { Err(Cancellation::Interrupted) } else { Ok(None) };
         }
         let is_unnoted = has_deadline && !store.deadlines().contains_key(&key);
-        let mut records = Vec::from_iter(is_unnoted.then_some(Record::HasDeadline(key)));
+        let mut records = Vec::from_iter(is_unnoted.then_some(MoveRecord::HasDeadline(key)));
         let ends = ends.merged(store.source_ends(key));
-        records.extend((ends != store.source_ends(key)).then_some(Record::SourceEnds(key, ends)));
+        records
+            .extend((ends != store.source_ends(key)).then_some(MoveRecord::SourceEnds(key, ends)));
         let mut fitting = Fitting { log_start, records, copied_range: None, open: Vec::new() };
         let bytes = match offer {
             Offer::CopiedRange(copied_range) if fits(&copied_range, copy)? => {
-                fitting.records.extend((!store.is_copying(key)).then_some(Record::Copying(key)));
+                fitting
+                    .records
+                    .extend((!store.is_copying(key)).then_some(MoveRecord::Copying(key)));
                 fitting.copied_range.insert(copied_range).batches.len()
             }
             Offer::StateSnapshot(part) if part.attempt >= moving.attempt => {
                 let Some(open) = follows(&part, log, copy)? else { return Ok(None) };
                 let bytes = part.bytes.len();
                 fitting.open = open;
-                fitting.records.push(Record::StateSnapshot(key, log.replica.term(), part));
+                fitting.records.push(MoveRecord::StateSnapshot(key, log.replica.term(), part));
                 bytes
             }
             // An empty offer only brings the source's log start. The copy of a blocked move needs

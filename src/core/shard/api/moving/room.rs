@@ -28,7 +28,7 @@ const MEASUREMENT_MS: u32 = 250;
 
 /// Whether the target can take a copied range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Room {
+pub(super) enum RangeRoom {
     Enough,
     /// Uploads must first make room.
     Later,
@@ -48,10 +48,10 @@ fn would_fill(DiskSpace { total, free }: DiskSpace, bytes: u64) -> bool {
 
 impl Moving<'_> {
     /// Whether the target of a move, which this shard leads, has room for the offered copied range.
-    pub(super) fn room_for(&mut self, moving: &Move, header: &Header) -> Room {
+    pub(super) fn room_for(&mut self, moving: &Move, header: &Header) -> RangeRoom {
         let (key, now) = (moving.copy, self.now.time);
         let log = &self.groups.get(moving.target).expect("it is led").log;
-        let Some(copy) = log.partitions.by_key(key) else { return Room::Enough };
+        let Some(copy) = log.partitions.by_key(key) else { return RangeRoom::Enough };
         let packed_at_source = log.stores.moves.source_ends(key).merged(header.ends).packed;
         let upload_end = match self.catalog.stored_partition(moving.from) {
             Some((topic, _)) if self.config.bucket != BucketState::None => {
@@ -75,7 +75,7 @@ impl Moving<'_> {
             would_fill(space, staying_bytes) && would_fill(once_passed(space), staying_bytes)
         };
         if spaces.clone().any(lacks_room) {
-            return Room::Lacking;
+            return RangeRoom::Lacking;
         }
 
         let is_too_full =
@@ -88,9 +88,9 @@ impl Moving<'_> {
                 *since = now;
             }
             return if now.since(*since) < FULL_DISK_PATIENCE {
-                Room::Later
+                RangeRoom::Later
             } else {
-                Room::Lacking
+                RangeRoom::Lacking
             };
         }
         self.state.too_full_since.remove(&key);
@@ -100,7 +100,7 @@ impl Moving<'_> {
         let is_rest_local =
             self.catalog.level() >= FeatureLevel::SOURCE_ENDS && packed_at_source <= copy.log_end();
         if is_rest_local && !spaces.clone().any(|space| would_fill(space, header.bytes_left)) {
-            return Room::Enough;
+            return RangeRoom::Enough;
         }
         // Uploaded records only leave the disk once a checkpoint lists their packs, so they count
         // as waiting until then.
@@ -110,8 +110,8 @@ impl Moving<'_> {
         // which blocks its clients.
         let pack_bytes = self.config.memory.packs.pack as u64;
         match waiting_bytes >= WAITING_PACKS_MAX * pack_bytes && header.bytes_left > pack_bytes {
-            true => Room::Later,
-            false => Room::Enough,
+            true => RangeRoom::Later,
+            false => RangeRoom::Enough,
         }
     }
 

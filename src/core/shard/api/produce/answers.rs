@@ -20,12 +20,12 @@ use hutong_protocol::model::ids::{ListenerId, TopicId};
 
 /// Finds a partition's current leader, for responses that send a producer to another broker.
 #[derive(Clone, Copy)]
-pub(crate) struct Leaders<'a> {
+pub(crate) struct LeaderFinder<'a> {
     pub catalog: &'a Catalog,
     pub cluster: &'a ClusterView,
 }
 
-impl Leaders<'_> {
+impl LeaderFinder<'_> {
     /// The leader of a partition and its epoch. `topic` is the topic's name or its id, whichever
     /// this `version` of Produce uses.
     fn of(self, version: i16, topic: &[u8], partition: i32) -> Option<(i32, i32)> {
@@ -96,7 +96,7 @@ fn success(appended: Appended) -> PartitionOutcome<'static> {
 /// Encodes the response to a request with one batch, for a client of this listener.
 pub(crate) fn encode_outcome(
     out: &mut Vec<u8>,
-    leaders: Leaders<'_>,
+    leaders: LeaderFinder<'_>,
     single: &SingleProduce,
     outcome: ProduceOutcome,
     listener: ListenerId,
@@ -119,7 +119,7 @@ pub(crate) fn encode_outcome(
 /// Encodes the response to a request whose only batch was refused at once.
 pub(crate) fn encode_refusal(
     out: &mut Vec<u8>,
-    leaders: Leaders<'_>,
+    leaders: LeaderFinder<'_>,
     header: &RequestHeader,
     partition: &ProducePartition<'_>,
     outcome: ProduceOutcome,
@@ -139,7 +139,7 @@ pub(crate) fn encode_refusal(
 /// frame again, which was already decoded without an error.
 pub(crate) fn encode_multi(
     out: &mut Vec<u8>,
-    leaders: Leaders<'_>,
+    leaders: LeaderFinder<'_>,
     multi: &MultiProduce,
     listener: ListenerId,
 ) {

@@ -12,15 +12,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::checks::{Checked, find_topic};
-use super::{Produce, Wanted, mirror};
+use super::checks::{CheckedBatch, find_topic};
+use super::{Produce, ProduceOptions, mirror};
 use crate::metadata::Topic;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::{RequestContext, RequestId};
-use crate::shard::boundary::schemas::{SchemaOutput, UncheckedBatch, Verdict};
+use crate::shard::boundary::schemas::{SchemaOutput, SchemaVerdict, UncheckedBatch};
 use crate::shard::log::outcome::ProduceOutcome::{self, Refused};
 use crate::shard::log::request_queue::{BatchOrder, ProduceAnswer};
-use crate::transactions::Fault;
+use crate::transactions::TransactionRefusal;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::produce::{ProducePartition, ProduceRequest};
 use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
@@ -61,16 +61,16 @@ pub(crate) struct HeldRequests {
 
 #[derive(Debug)]
 struct HeldRequest {
-    origin: Origin,
+    origin: BatchOrigin,
     /// The Raft groups that couldn't join the request's transaction, each with the reason.
-    refusals: Vec<(RaftGroupId, Fault)>,
+    refusals: Vec<(RaftGroupId, TransactionRefusal)>,
     /// The held batches, in the order of the request.
     batches: Vec<HeldBatch>,
 }
 
 /// The Produce request of a batch that waits for the check of its schemas.
 #[derive(Clone, Debug)]
-pub(super) struct Origin {
+pub(super) struct BatchOrigin {
     pub request_context: RequestContext,
     pub frame: Bytes,
     /// When the producer is told to try again. With `acks=0` that is never.
@@ -94,7 +94,7 @@ impl HeldRequests {
     }
 }
 
-impl Origin {
+impl BatchOrigin {
     /// The id under which the request blocks the later requests of its connection. It isn't the
     /// request's own id, since a request with `acks=0` counts as answered at once.
     fn holder(&self) -> RequestId {
@@ -122,7 +122,7 @@ impl Produce<'_> {
     #[inline(never)]
     pub(super) fn hold(
         &mut self,
-        origin: &Origin,
+        origin: &BatchOrigin,
         request: &ProduceRequest<'_>,
         part: usize,
         partition: &ProducePartition<'_>,
@@ -186,7 +186,7 @@ impl Produce<'_> {
         &mut self,
         now: Now,
         number: u64,
-        verdicts: Vec<Verdict>,
+        verdicts: Vec<SchemaVerdict>,
         is_serving: bool,
     ) {
         let all = &mut self.state.held;
@@ -220,7 +220,7 @@ impl Produce<'_> {
         let mut resumed = Resumed {
             origin,
             request: &request,
-            wanted: Wanted { acks: request.acks, wait_ms },
+            wanted: ProduceOptions { acks: request.acks, wait_ms },
             bytes_left: PRODUCE_DECOMPRESSED_BYTES_MAX,
         };
         for (batch, verdict) in batches.iter().zip(verdicts) {
@@ -237,9 +237,10 @@ impl Produce<'_> {
         Resumed { origin, request, wanted, bytes_left }: &mut Resumed<'_>,
         batch: &HeldBatch,
         partition: &ProducePartition<'_>,
-        verdict: Verdict,
+        verdict: SchemaVerdict,
     ) -> Result<(), ProduceOutcome> {
-        let Origin { request_context: RequestContext { id, header }, frame, slot, .. } = origin;
+        let BatchOrigin { request_context: RequestContext { id, header }, frame, slot, .. } =
+            origin;
         let guarded = self.topic_of(request, partition).filter(|topic| topic.config.is_guarded);
         match guarded.map(guard_of) {
             None | Some(ProduceOutcome::Unchecked) => {}
@@ -254,16 +255,16 @@ impl Produce<'_> {
                 self.hold(origin, request, batch.part, partition, batch.order);
                 return Ok(());
             }
-            Verdict::Passed => {}
-            Verdict::Mismatch { index, why } => {
+            SchemaVerdict::Passed => {}
+            SchemaVerdict::Mismatch { index, why } => {
                 if let Some(slot) = slot {
                     let mismatches = &mut self.state.requests[*slot].mismatches;
                     mismatches.get_or_insert_default().insert(batch.part, why);
                 }
                 return Err(ProduceOutcome::Mismatch { index });
             }
-            Verdict::Unreadable(error) => return Err(ProduceOutcome::BadBatch(error)),
-            Verdict::Unknown => return Err(UNKNOWN_SCHEMA),
+            SchemaVerdict::Unreadable(error) => return Err(ProduceOutcome::BadBatch(error)),
+            SchemaVerdict::Unknown => return Err(UNKNOWN_SCHEMA),
         }
         let check = match (request.transactional, request.by_id) {
             (false, false) => Self::check::<false, false, false, true>,
@@ -280,7 +281,7 @@ impl Produce<'_> {
             part: batch.part,
             connection: id.connection,
         });
-        let checked = Checked { order: batch.order, ..checked };
+        let checked = CheckedBatch { order: batch.order, ..checked };
         self.enqueue(now.time, *wanted, frame, records, checked, answer);
         Ok(())
     }
@@ -293,7 +294,7 @@ impl Produce<'_> {
         }
     }
 
-    fn fail_held(&mut self, origin: &Origin, part: usize, outcome: ProduceOutcome) {
+    fn fail_held(&mut self, origin: &BatchOrigin, part: usize, outcome: ProduceOutcome) {
         self.note_failure(Some(origin.request_context.connection()), &outcome);
         match origin.slot {
             Some(slot) => self.complete_part(slot, part, outcome),
@@ -316,15 +317,15 @@ impl<'a> Produce<'a> {
 /// The state that the batches of a request share when they continue after the check of their
 /// schemas.
 struct Resumed<'a> {
-    origin: &'a Origin,
+    origin: &'a BatchOrigin,
     request: &'a ProduceRequest<'a>,
-    wanted: Wanted,
+    wanted: ProduceOptions,
     /// How many bytes may still be decompressed.
     bytes_left: u64,
 }
 
 /// Decodes a held request again.
-fn parts_of(origin: &Origin) -> (ProduceRequest<'_>, Vec<ProducePartition<'_>>) {
+fn parts_of(origin: &BatchOrigin) -> (ProduceRequest<'_>, Vec<ProducePartition<'_>>) {
     let request = ProduceRequest::decode(&origin.request_context.header, &origin.frame);
     let request = request.expect("it was decoded before");
     (request, request.partitions().map_while(Result::ok).collect())

@@ -6,9 +6,9 @@
 
 use bytes::Bytes;
 
-use super::checks::Checked;
+use super::checks::CheckedBatch;
 use super::mirror::IS_OPEN;
-use super::{Produce, ProduceState, Wanted};
+use super::{Produce, ProduceOptions, ProduceState};
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::request_queue::ProduceAnswer;
 use hutong_protocol::kafka::mirror::MIRROR_ACKS;
@@ -71,7 +71,7 @@ impl Produce<'_> {
             match place {
                 Ok(checked) => {
                     let wait_ms = deadline.since(now).as_millis() as u32;
-                    let wanted = Wanted { acks: MIRROR_ACKS, wait_ms };
+                    let wanted = ProduceOptions { acks: MIRROR_ACKS, wait_ms };
                     self.enqueue(
                         now,
                         wanted,
@@ -89,7 +89,7 @@ impl Produce<'_> {
 
     /// Finds the partition of a deletion again. Meanwhile its topic may have been promoted or
     /// deleted, and the partition may have moved or got another leader.
-    fn place_of(&self, trim: &MirrorTrim) -> Result<Checked, ProduceOutcome> {
+    fn place_of(&self, trim: &MirrorTrim) -> Result<CheckedBatch, ProduceOutcome> {
         let topic =
             self.catalog.topic_by_id(&trim.topic).ok_or(ProduceOutcome::UnknownPartition)?;
         if !topic.config.is_mirror {
@@ -100,8 +100,8 @@ impl Produce<'_> {
             let group = self.groups.index(placement.group)?;
             let log = &self.groups.at(group).log;
             let slot = log.partitions.slot(trim.key).filter(|_| placement.key == trim.key)?;
-            log.is_serving().then(|| Checked::at(group, slot, placement))
+            log.is_serving().then(|| CheckedBatch::at(group, slot, placement))
         };
-        Ok(Checked { is_mirrored: true, ..find().ok_or(ProduceOutcome::Elsewhere)? })
+        Ok(CheckedBatch { is_mirrored: true, ..find().ok_or(ProduceOutcome::Elsewhere)? })
     }
 }

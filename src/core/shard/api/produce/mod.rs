@@ -21,21 +21,21 @@ use slab::Slab;
 
 use crate::metadata::{Catalog, Topic};
 use crate::shard::api::produce::answers::{
-    LastTemplate, Leaders, encode_appended, encode_multi, encode_outcome, encode_refusal,
+    LastTemplate, LeaderFinder, encode_appended, encode_multi, encode_outcome, encode_refusal,
 };
-use crate::shard::api::produce::checks::Checked;
-use crate::shard::api::produce::held::{HeldRequests, Origin};
+use crate::shard::api::produce::checks::CheckedBatch;
+use crate::shard::api::produce::held::{BatchOrigin, HeldRequests};
 use crate::shard::api::produce::mirror_trims::MirrorTrim;
 use crate::shard::api::transactions::Refusals;
 use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::connections::{Connections, Direction};
 use crate::shard::cluster::view::ClusterView;
-use crate::shard::log::duplicates::Comparison;
+use crate::shard::log::duplicates::BatchComparison;
 use crate::shard::log::gaps::Gaps;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use crate::shard::log::request_queue::{
-    Backlog, BatchOrder, ProduceAnswer, QueuedBatch, SingleProduce,
+    BatchOrder, ProduceAnswer, QueuedBatch, QueuedRequests, SingleProduce,
 };
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::api::PRODUCE_INDEX;
@@ -82,7 +82,7 @@ pub struct ProduceState {
     last_topic: u32,
     pub(crate) gaps: Gaps,
     /// The repeated batches whose stored batches are committed, until their comparison begins.
-    pub(crate) duplicates: VecDeque<Comparison>,
+    pub(crate) duplicates: VecDeque<BatchComparison>,
     /// The deletions that mirrors have asked for, which wait until the catalog is known to be
     /// current.
     mirror_trims: Vec<MirrorTrim>,
@@ -96,7 +96,7 @@ pub struct ProduceState {
     pub(crate) decompressed_bytes: u64,
     /// The bytes and requests in the request queues of all Raft groups. It is only used while
     /// requests are accepted.
-    pub(crate) backlog: Backlog,
+    pub(crate) backlog: QueuedRequests,
 }
 
 /// The result of a Produce request's first step.
@@ -124,7 +124,7 @@ pub struct MultiProduce {
 
 /// The settings of a request, which apply to all its batches.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct ProduceOptions {
     acks: i16,
     wait_ms: u32,
 }
@@ -212,7 +212,7 @@ impl<'a> Produce<'a> {
                 None,
             );
         };
-        let wanted = Wanted { acks: request.acks, wait_ms: request.wait_ms() };
+        let wanted = ProduceOptions { acks: request.acks, wait_ms: request.wait_ms() };
         let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
         let clock = now.wallclock;
         let order = self.order_of(request_id, &header, frame, &only);
@@ -242,7 +242,14 @@ impl<'a> Produce<'a> {
                     checked.ack_level,
                 );
                 let records = frame_at.start + records.start..frame_at.start + records.end;
-                self.enqueue(now.time, wanted, read, records, Checked { order, ..checked }, answer);
+                self.enqueue(
+                    now.time,
+                    wanted,
+                    read,
+                    records,
+                    CheckedBatch { order, ..checked },
+                    answer,
+                );
             }
             // The batch must wait for the check of its schemas. Only the code for requests with
             // several batches can wait for that, so the request goes there.
@@ -312,7 +319,7 @@ impl<'a> Produce<'a> {
         let count = request.check()?;
         let pending = ProduceOutcome::TimedOut;
         let silent = request.acks == 0;
-        let wanted = Wanted { acks: request.acks, wait_ms: request.wait_ms() };
+        let wanted = ProduceOptions { acks: request.acks, wait_ms: request.wait_ms() };
         let slot = self.state.requests.insert(MultiProduce {
             request_id,
             header,
@@ -382,7 +389,7 @@ impl<'a> Produce<'a> {
                             wanted,
                             frame,
                             records,
-                            Checked { order, ..checked },
+                            CheckedBatch { order, ..checked },
                             answer,
                         );
                     }
@@ -391,7 +398,8 @@ impl<'a> Produce<'a> {
                     let (request_context, slot) =
                         (RequestContext { id: request_id, header }, (!silent).then_some(slot));
                     let deadline = slot.map_or(Time::NEVER, |_| now.time.after_ms(wanted.wait_ms));
-                    let origin = Origin { request_context, frame: frame.clone(), deadline, slot };
+                    let origin =
+                        BatchOrigin { request_context, frame: frame.clone(), deadline, slot };
                     self.hold(&origin, request, part, &partition, order);
                 }
                 Err(outcome) => {
@@ -464,10 +472,10 @@ impl<'a> Produce<'a> {
     fn enqueue(
         &mut self,
         now: Time,
-        wanted: Wanted,
+        wanted: ProduceOptions,
         read: &Bytes,
         records: Range<usize>,
-        checked: Checked,
+        checked: CheckedBatch,
         answer: ProduceAnswer,
     ) {
         let deadline = match checked.ack_level {
@@ -542,7 +550,7 @@ impl<'a> Produce<'a> {
                 ProduceOutcome::Appended(stored)
                     if self.state.duplicates.len() < PENDING_RESPONSES_MAX =>
                 {
-                    self.state.duplicates.push_back(Comparison { duplicate, stored });
+                    self.state.duplicates.push_back(BatchComparison { duplicate, stored });
                     self.state.has_waiters = true;
                 }
                 ProduceOutcome::Appended(_) => {
@@ -553,8 +561,8 @@ impl<'a> Produce<'a> {
         }
     }
 
-    fn leaders(&self) -> Leaders<'a> {
-        Leaders { catalog: self.catalog, cluster: self.cluster }
+    fn leaders(&self) -> LeaderFinder<'a> {
+        LeaderFinder { catalog: self.catalog, cluster: self.cluster }
     }
 
     /// Every batch that fails comes here, before its request is answered.

@@ -5,17 +5,17 @@ use std::rc::Rc;
 use kafka_protocol::messages::GroupId;
 
 use super::Sharing;
-use super::gather::Reading;
-use super::spot::Named;
+use super::gather::ShareReadPurpose;
+use super::spot::NamedPartition;
 use super::taken::Taken;
 use crate::metadata::access::quota::QuotaKey;
-use crate::queues::{Owner, Refusal, Want};
+use crate::queues::{Owner, QueueRefusal, Want};
 use crate::replicated::Caller;
-use crate::shard::api::fetch::{Found, Response};
+use crate::shard::api::fetch::{BrokerReadResult, Response};
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::api::api_index;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::share::{FETCH_KEY, SharePartition, ShareResponse, Told};
+use hutong_protocol::kafka::share::{CodeAndMessage, FETCH_KEY, SharePartition, ShareResponse};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 
@@ -31,7 +31,7 @@ pub(super) enum Phase {
     /// The request waits for records, and is on the wait list of each of its queues.
     Parked,
     /// The request waits for a read from the disk.
-    Reading(Reading),
+    Reading(ShareReadPurpose),
     /// The request takes no more records, and waits until its changes are committed.
     Confirming,
 }
@@ -43,7 +43,7 @@ pub(super) struct Call {
     pub group: Rc<str>,
     pub owner: Owner,
     /// The request's partitions, sorted by topic and partition.
-    pub parts: Vec<Part>,
+    pub parts: Vec<SharePart>,
     /// Until when the request waits for records.
     pub deadline: Time,
     pub records_left: usize,
@@ -67,26 +67,37 @@ pub(super) struct Call {
     timer: Option<Time>,
     /// The Raft groups for whose commit the request waits.
     missing: Vec<RaftGroupId>,
-    refusal: Option<Refusal>,
+    refusal: Option<QueueRefusal>,
 }
 
 /// One partition of a share request.
 #[derive(Debug)]
-pub(super) struct Part {
-    pub named: Named,
+pub(super) struct SharePart {
+    pub named: NamedPartition,
     pub raft_group: Option<RaftGroupId>,
     /// The reason why the partition can't be read, if there is one.
     pub error: ErrorCode,
     /// Whether the partition belongs to the session of a ShareFetch, and so is read.
     pub is_read: bool,
     /// The result of the partition's acknowledgements, if it had any.
-    pub acknowledged: Option<Result<(), Refusal>>,
+    pub acknowledged: Option<Result<(), QueueRefusal>>,
     pub taken: Taken,
 }
 
-impl Part {
-    pub fn new(named: Named, raft_group: Option<RaftGroupId>, error: ErrorCode) -> Part {
-        Part { named, raft_group, error, is_read: false, acknowledged: None, taken: Taken::new() }
+impl SharePart {
+    pub fn new(
+        named: NamedPartition,
+        raft_group: Option<RaftGroupId>,
+        error: ErrorCode,
+    ) -> SharePart {
+        SharePart {
+            named,
+            raft_group,
+            error,
+            is_read: false,
+            acknowledged: None,
+            taken: Taken::new(),
+        }
     }
 }
 
@@ -157,7 +168,7 @@ impl Sharing<'_> {
         &mut self,
         caller: Caller,
         mut call: Box<Call>,
-        why: Refusal,
+        why: QueueRefusal,
         waits: bool,
     ) {
         call.refusal = Some(why);
@@ -260,7 +271,7 @@ impl Sharing<'_> {
     }
 
     /// Resumes a request whose read is done.
-    pub(super) fn on_found(&mut self, caller: Caller, found: Result<Found, ErrorCode>) {
+    pub(super) fn on_found(&mut self, caller: Caller, found: Result<BrokerReadResult, ErrorCode>) {
         let Some(Phase::Reading(reading)) = self.phase(caller) else { return };
         let (reading, mut call) = (reading.clone(), self.take(caller).expect("it was just seen"));
         call.disk_waits += u32::from(call.has_records);
@@ -361,7 +372,7 @@ impl Sharing<'_> {
             if is_open { part.taken.seal() } else { part.taken = Taken::new() }
         }
         self.count_reads(call);
-        let has_changed = |part: &Part| !part.error.is_none() || part.taken.bytes() > 0;
+        let has_changed = |part: &SharePart| !part.error.is_none() || part.taken.bytes() > 0;
         call.parts.retain(|part| part.acknowledged.is_some() || has_changed(part));
         let (key, now) = (QuotaKey::FetchedBytes, self.now.time);
         let bytes = call.parts.iter().map(|part| part.taken.bytes()).sum();
@@ -416,7 +427,7 @@ impl Sharing<'_> {
         }
     }
 
-    fn in_response<'p>(&self, part: &'p Part) -> SharePartition<'p> {
+    fn in_response<'p>(&self, part: &'p SharePart) -> SharePartition<'p> {
         let has_moved = part.error == ErrorCode::NOT_LEADER_OR_FOLLOWER;
         let (topic_id, partition) = part.named;
         let topic = if has_moved { self.catalog.topic_by_id(&topic_id) } else { None };
@@ -433,7 +444,7 @@ impl Sharing<'_> {
     }
 }
 
-fn told(refusal: Option<Refusal>) -> Told<'static> {
+fn told(refusal: Option<QueueRefusal>) -> CodeAndMessage<'static> {
     refusal.map_or((ErrorCode::NONE, None), |(code, why)| {
         (code, Some(why).filter(|why| !why.is_empty()))
     })

@@ -8,11 +8,11 @@ use std::time::Duration;
 use super::Sharing;
 use super::calls::{Call, Phase};
 use super::opened::Opener;
-use super::spot::{Named, Spot, Start};
+use super::spot::{NamedPartition, Spot, Start};
 use super::taken::{Batch, Delivery};
-use crate::queues::{Env, Kind, Live, Step, Want};
+use crate::queues::{Env, Live, NextRead, QueueReadKind, Want};
 use crate::replicated::Caller;
-use crate::shard::api::fetch::{Found, Read, ReadFor, Worker};
+use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, ReadFor, Worker};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::kafka::slice::OpenBatch;
@@ -27,10 +27,10 @@ const STEP_BYTES: u64 = 4096;
 
 /// The purpose of a share request's read.
 #[derive(Clone, Debug)]
-pub(super) enum Reading {
+pub(super) enum ShareReadPurpose {
     /// A search by timestamp for the first record that is recent enough for the queue to begin at.
     Start,
-    Step(Step),
+    Step(NextRead),
 }
 
 impl Call {
@@ -86,7 +86,11 @@ impl Sharing<'_> {
     }
 
     /// The next read for a request at its current partition, if there is anything to read.
-    fn next_read(&mut self, caller: Caller, call: &mut Call) -> Option<(Reading, Read)> {
+    fn next_read(
+        &mut self,
+        caller: Caller,
+        call: &mut Call,
+    ) -> Option<(ShareReadPurpose, BrokerRead)> {
         let (at, group) = (call.at(), call.group.clone());
         let part = &mut call.parts[at];
         if !part.is_read || !part.error.is_none() {
@@ -113,8 +117,13 @@ impl Sharing<'_> {
         }
         spot.from_start |= call.from_start;
         let (place, committed_only) = (spot.place, spot.config.committed_only);
-        let read =
-            |offsets, bytes_max, since| Read { place, offsets, bytes_max, committed_only, since };
+        let read = |offsets, bytes_max, since| BrokerRead {
+            place,
+            offsets,
+            bytes_max,
+            committed_only,
+            since,
+        };
         match self.start_of(&spot)? {
             Start::Begun => {}
             Start::Ahead => return None,
@@ -124,9 +133,11 @@ impl Sharing<'_> {
                 return None;
             }
             Start::Search { from, timestamp } => {
-                let read =
-                    Read { committed_only: false, ..read(from..i64::MAX, None, Some(timestamp)) };
-                return Some((Reading::Start, read));
+                let read = BrokerRead {
+                    committed_only: false,
+                    ..read(from..i64::MAX, None, Some(timestamp))
+                };
+                return Some((ShareReadPurpose::Start, read));
             }
         }
         // The response waits until the new queue's start offset is committed. Otherwise a client
@@ -141,13 +152,13 @@ impl Sharing<'_> {
         let step = self.step_of(&spot, &group, call.want.as_ref()?)?;
         let delayed_range_bytes = self.config.memory.queues.delayed_range_bytes;
         let bytes_max = match step.kind {
-            Kind::Wake => None,
-            Kind::Classify | Kind::Keys => Some(delayed_range_bytes),
+            QueueReadKind::Wake => None,
+            QueueReadKind::Classify | QueueReadKind::Keys => Some(delayed_range_bytes),
             _ if step.is_wide => Some(delayed_range_bytes.min(call.bytes_left)),
             _ => Some(call.bytes_left),
         };
         let read = read(step.offsets.clone(), bytes_max, None);
-        Some((Reading::Step(step), read))
+        Some((ShareReadPurpose::Step(step), read))
     }
 
     /// Where a queue begins. `None` unless this shard leads the queue, and has room to record more
@@ -173,7 +184,7 @@ impl Sharing<'_> {
 
     /// The next range of offsets to read for a queue. If there is none, the requests that wait at
     /// the queue are woken when its next delayed record is due.
-    fn step_of(&mut self, spot: &Spot<'_>, group: &Rc<str>, want: &Want) -> Option<Step> {
+    fn step_of(&mut self, spot: &Spot<'_>, group: &Rc<str>, want: &Want) -> Option<NextRead> {
         if spot.config.is_paused {
             return None;
         }
@@ -190,7 +201,7 @@ impl Sharing<'_> {
     }
 
     /// Whether a queue may have records, so that it is worth waking a request that waits for them.
-    pub(super) fn has_offer(&mut self, named: Named, group: &Rc<str>) -> bool {
+    pub(super) fn has_offer(&mut self, named: NamedPartition, group: &Rc<str>) -> bool {
         let Some(spot) = Spot::find(self.catalog, group, named) else { return false };
         match self.start_of(&spot) {
             None | Some(Start::Ahead) => false,
@@ -201,9 +212,13 @@ impl Sharing<'_> {
 
     /// The first batches of a read that are already in the cache of decoded batches, if there are
     /// any.
-    fn opened_for(&self, reading: &Reading, read: &Read) -> Option<(Step, Vec<Rc<OpenBatch>>)> {
+    fn opened_for(
+        &self,
+        reading: &ShareReadPurpose,
+        read: &BrokerRead,
+    ) -> Option<(NextRead, Vec<Rc<OpenBatch>>)> {
         let step = match reading {
-            Reading::Step(step) if step.kind.delivers() => step,
+            ShareReadPurpose::Step(step) if step.kind.delivers() => step,
             _ => return None,
         };
         let find = |offset| {
@@ -219,7 +234,7 @@ impl Sharing<'_> {
     fn take_opened(
         &mut self,
         call: &mut Call,
-        step: Step,
+        step: NextRead,
         batches: &[Rc<OpenBatch>],
     ) -> Option<u64> {
         let covered = step.offsets.start..batches.last()?.header.last_offset() + 1;
@@ -238,8 +253,8 @@ impl Sharing<'_> {
     pub(super) fn take_found(
         &mut self,
         call: &mut Call,
-        reading: Reading,
-        found: Result<Found, ErrorCode>,
+        reading: ShareReadPurpose,
+        found: Result<BrokerReadResult, ErrorCode>,
     ) -> Option<u64> {
         let at = call.at();
         let found = match found {
@@ -260,11 +275,11 @@ impl Sharing<'_> {
             }
         };
         match reading {
-            Reading::Step(step) => {
+            ShareReadPurpose::Step(step) => {
                 let batches = found.pieces.iter().flat_map(Batch::all_of);
                 self.take_batches(call, step, found.covered.clone(), batches)
             }
-            Reading::Start => {
+            ShareReadPurpose::Start => {
                 let spot = Spot::find(self.catalog, &call.group, call.parts[at].named)?;
                 if matches!(self.start_of(&spot)?, Start::Search { .. })
                     && !self.begin(&spot, found.covered.end)
@@ -282,7 +297,7 @@ impl Sharing<'_> {
     fn take_batches<'b>(
         &mut self,
         call: &mut Call,
-        step: Step,
+        step: NextRead,
         mut covered: std::ops::Range<i64>,
         batches: impl Iterator<Item = Batch<'b>> + Clone,
     ) -> Option<u64> {
@@ -293,8 +308,8 @@ impl Sharing<'_> {
             if !live.knows(&step) || covered.is_empty() || spot.config.is_paused {
                 return None;
             }
-            let is_delayed =
-                env.rules.delay_ms > 0 && matches!(step.kind, Kind::New | Kind::Classify);
+            let is_delayed = env.rules.delay_ms > 0
+                && matches!(step.kind, QueueReadKind::New | QueueReadKind::Classify);
             let latest = env.now.wallclock.0.saturating_sub(env.rules.delay_ms);
             let is_young = |header: &BatchHeader| {
                 is_delayed && header.max_timestamp > latest && !header.is_control()
@@ -304,7 +319,7 @@ impl Sharing<'_> {
             covered.end = young.map_or(covered.end, |young| young.base_offset);
             let batches = batches.take_while(|batch| !is_young(&batch.header()));
             let goes_on = match step.kind {
-                Kind::Classify | Kind::Wake | Kind::Keys => {
+                QueueReadKind::Classify | QueueReadKind::Wake | QueueReadKind::Keys => {
                     Some(live.classify(env, &step, covered, batches.filter_map(Batch::stored)))
                 }
                 _ => {
@@ -338,11 +353,11 @@ impl Sharing<'_> {
 fn screen<'b>(
     live: &mut Live,
     env: &Env<'_>,
-    step: &Step,
+    step: &NextRead,
     batches: impl Iterator<Item = Batch<'b>>,
 ) -> (i64, u64) {
     let mut bytes = 0;
-    if step.kind != Kind::New || !env.rules.has_due_times {
+    if step.kind != QueueReadKind::New || !env.rules.has_due_times {
         return (i64::MAX, bytes);
     }
     for batch in batches {

@@ -10,12 +10,12 @@ use super::Sharing;
 use super::calls::Call;
 use super::spot::{Spot, Start};
 use crate::metadata::{Catalog, Command, Destination, NewLetterTopic};
-use crate::queues::{FirstRanges, Refusal};
+use crate::queues::{FirstRanges, QueueRefusal};
 use crate::replicated::Caller;
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::job_fields::{
-    Fate, JOBS_TAG, JobList, JobLists, JobState, JobsWanted, LetterTopic, LetterTopics,
+    JOBS_TAG, JobFate, JobList, JobLists, JobState, JobsWanted, LetterTopic, LetterTopics,
     SentLetters, Sorting, bookmark_of, is_bookmark,
 };
 use hutong_protocol::model::ids::{RaftGroupId, TopicId};
@@ -28,12 +28,13 @@ const RANGES_PER_RESPONSE: usize = 10_000;
 /// this high if the topic doesn't exist yet.
 const RANGES_PER_OUTLOOK: usize = 1_000;
 
-const NOT_YET: Refusal = (ErrorCode::LEADER_NOT_AVAILABLE, "The bookmark isn't ready: try again.");
-const INVALID: Refusal = (ErrorCode::INVALID_REQUEST, "Only a bookmark takes sent letters.");
+const NOT_YET: QueueRefusal =
+    (ErrorCode::LEADER_NOT_AVAILABLE, "The bookmark isn't ready: try again.");
+const INVALID: QueueRefusal = (ErrorCode::INVALID_REQUEST, "Only a bookmark takes sent letters.");
 
 /// The fate of the records that a queue gives up on, and the reason, if any, why their dead letters
 /// can't be written now.
-type Outlook = (Fate, Option<String>);
+type Outlook = (JobFate, Option<String>);
 
 /// Caches each `Outlook` that one request has computed. It is the same for all queues of a topic in
 /// one Raft group.
@@ -96,7 +97,7 @@ impl<'a> Sharing<'a> {
             self.outlook(spot)
         });
         let (fate, obstacle) = outlook.clone();
-        let lacks_space = is_full && matches!(fate, Fate::Letter(_));
+        let lacks_space = is_full && matches!(fate, JobFate::Letter(_));
         let ((ranges, has_more), rules) = (first.finish(), env.rules);
         Ok(JobList {
             ranges,
@@ -120,7 +121,8 @@ impl<'a> Sharing<'a> {
     /// Finds out where a queue's next dead letter would go, and changes nothing.
     fn outlook(&mut self, spot: &Spot<'_>) -> Outlook {
         if !spot.has_letters() {
-            let fate = if spot.topic.config.takes_letters { Fate::Stays } else { Fate::Dropped };
+            let fate =
+                if spot.topic.config.takes_letters { JobFate::Stays } else { JobFate::Dropped };
             return (fate, None);
         }
         let (catalog, group) = (self.catalog, spot.place.group);
@@ -147,9 +149,9 @@ impl<'a> Sharing<'a> {
             };
         if topic.as_ref().is_some_and(|name| !self.rights().sees_topic(name)) {
             let cure = "ask somebody who may describe their topic, or see the broker's log";
-            return (Fate::Letter(None), obstacle.map(|_| cure.to_owned()));
+            return (JobFate::Letter(None), obstacle.map(|_| cure.to_owned()));
         }
-        (Fate::Letter(topic), obstacle)
+        (JobFate::Letter(topic), obstacle)
     }
 
     fn may_read(&self, topic: &str) -> bool {
@@ -204,7 +206,7 @@ impl<'a> Sharing<'a> {
         self.start(caller, call);
     }
 
-    fn finish_sent(&mut self, bookmark: &str, sent: &SentLetters) -> Result<(), Refusal> {
+    fn finish_sent(&mut self, bookmark: &str, sent: &SentLetters) -> Result<(), QueueRefusal> {
         let spot = Spot::find(self.catalog, bookmark, sent.partition).ok_or(NOT_YET)?;
         let log = &self.groups.get(spot.place.group).ok_or(NOT_YET)?.log;
         if spot.altered().map(|(_, offset)| offset) != sent.altered {

@@ -4,8 +4,8 @@
 use super::Sharing;
 use super::spot::Spot;
 use crate::metadata::{Command, Destination, NewLetterTopic, Topic};
-use crate::queues::{Letters, Origin, QueueId};
-use crate::shard::api::fetch::{Found, Read, ReadFor};
+use crate::queues::{LetterSource, Letters, QueueId};
+use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, ReadFor};
 use crate::shard::boundary::output::{LogLevel, Output};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{ENTRY_BYTES_TARGET, RECORD_BATCH_BYTES_MAX, STORED_BATCH_BYTES_MAX};
@@ -157,7 +157,7 @@ impl<'a> Sharing<'a> {
 
     /// Reads a queue's next records that wait for a dead letter. `None` if no letters can be
     /// written for the queue now, and `Some(None)` if the result comes later.
-    fn read_dying(&mut self, id: QueueId) -> Option<Option<Result<Found, ErrorCode>>> {
+    fn read_dying(&mut self, id: QueueId) -> Option<Option<Result<BrokerReadResult, ErrorCode>>> {
         let spot = Spot::of_queue(self.catalog, id)?;
         let (offsets, log_start) = spot.with(self.groups, self.now, |live, env| {
             if !env.rules.has_letters {
@@ -174,12 +174,14 @@ impl<'a> Sharing<'a> {
             }
         };
         if !spot.copies_into(topic) {
-            return Some(Some(Ok(Found::nothing(offsets))));
+            return Some(Some(Ok(BrokerReadResult::nothing(offsets))));
         } else if offsets.start < log_start {
-            return Some(Some(Ok(Found::nothing(offsets.start..offsets.end.min(log_start)))));
+            return Some(Some(Ok(BrokerReadResult::nothing(
+                offsets.start..offsets.end.min(log_start),
+            ))));
         }
         let (place, bytes_max, now) = (spot.place, Some(ENTRY_BYTES_TARGET), self.now.time);
-        let read = Read { place, offsets, bytes_max, committed_only: false, since: None };
+        let read = BrokerRead { place, offsets, bytes_max, committed_only: false, since: None };
         let (fetches, mut context) = self.fetching();
         Some(fetches.read_for_broker(now, ReadFor::Letters(place.group, id), read, &mut context))
     }
@@ -189,7 +191,7 @@ impl<'a> Sharing<'a> {
         &mut self,
         raft_group: RaftGroupId,
         id: QueueId,
-        found: Result<Found, ErrorCode>,
+        found: Result<BrokerReadResult, ErrorCode>,
     ) {
         self.state.maintenance.reading.remove(&raft_group);
         // The bucket is slow, but its read goes on. The queue is retried right after the other
@@ -206,7 +208,7 @@ impl<'a> Sharing<'a> {
             self.groups.get(raft_group).filter(|group| !group.log.refuses_records(bytes))?;
             let (topic, group) = (&spot.topic.name, spot.group);
             let source = &format!("{}/{}", self.cluster.id(), spot.topic.id);
-            let origin = Origin { topic, partition: spot.partition, group, source };
+            let origin = LetterSource { topic, partition: spot.partition, group, source };
             // Below this feature level, nodes of release 0.5.0 may be present. They can't move a
             // partition with a batch that is larger than producers may send.
             let bytes_max = match spot.level >= FeatureLevel::SAFE_DEFAULTS {

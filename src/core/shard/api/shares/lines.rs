@@ -6,15 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::spot::Named;
+use super::spot::NamedPartition;
 use crate::replicated::Caller;
 use hutong_protocol::model::time::Time;
 
 /// A partition, and the id of a share group.
-pub(super) type LineId = (Named, Rc<str>);
+pub(super) type LineId = (NamedPartition, Rc<str>);
 
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct WaitingLine {
     /// How many share sessions read this queue. The wait list exists as long as one does.
     pub sessions: usize,
     pub waiting: BTreeSet<Caller>,
@@ -25,7 +25,7 @@ pub(super) struct Line {
 /// The wait lists of ShareFetch requests on a shard, one for each queue that a session reads.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
-    all: BTreeMap<Named, BTreeMap<Rc<str>, Line>>,
+    all: BTreeMap<NamedPartition, BTreeMap<Rc<str>, WaitingLine>>,
     /// How many partitions all sessions have together.
     places: usize,
     woken: BTreeSet<LineId>,
@@ -37,18 +37,18 @@ impl Lines {
         self.places
     }
 
-    pub fn get_mut(&mut self, named: Named, group: &str) -> Option<&mut Line> {
+    pub fn get_mut(&mut self, named: NamedPartition, group: &str) -> Option<&mut WaitingLine> {
         self.all.get_mut(&named)?.get_mut(group)
     }
 
     /// Notes that a share session has added a partition.
-    pub fn enter(&mut self, named: Named, group: &Rc<str>) {
+    pub fn enter(&mut self, named: NamedPartition, group: &Rc<str>) {
         self.all.entry(named).or_default().entry(group.clone()).or_default().sessions += 1;
         self.places += 1;
     }
 
     /// Notes that a share session has dropped a partition.
-    pub fn leave(&mut self, named: Named, group: &Rc<str>) {
+    pub fn leave(&mut self, named: NamedPartition, group: &Rc<str>) {
         let lines = self.all.get_mut(&named).expect("a session has it");
         let line = lines.get_mut(group).expect("a session has it");
         line.sessions -= 1;
@@ -65,21 +65,21 @@ impl Lines {
     }
 
     /// Wakes the requests that wait at a queue, if there are any.
-    pub fn wake(&mut self, named: Named, group: &str) {
+    pub fn wake(&mut self, named: NamedPartition, group: &str) {
         let found = self.all.get(&named).and_then(|lines| lines.get_key_value(group));
         let found = found.filter(|(_, line)| !line.waiting.is_empty());
         self.woken.extend(found.map(|(group, _)| (named, group.clone())));
     }
 
     /// Wakes the ShareFetch requests of all share groups that wait at a partition.
-    pub fn wake_all(&mut self, named: Named) {
+    pub fn wake_all(&mut self, named: NamedPartition) {
         let lines = self.all.get(&named).into_iter().flatten();
         let lines = lines.filter(|(_, line)| !line.waiting.is_empty());
         self.woken.extend(lines.map(|(group, _)| (named, group.clone())));
     }
 
     /// Wakes the requests that wait at a queue at this time, unless that happens earlier anyway.
-    pub fn wake_at(&mut self, named: Named, group: &Rc<str>, at: Time) {
+    pub fn wake_at(&mut self, named: NamedPartition, group: &Rc<str>, at: Time) {
         let Some(line) = self.get_mut(named, group) else { return };
         if line.timer.is_none_or(|timer| timer > at) {
             if let Some(old) = line.timer.replace(at) {

@@ -16,8 +16,8 @@ use uuid::Uuid;
 
 use super::Sharing;
 use crate::metadata::{Catalog, Command, ShareChange, name};
-use crate::queues::Refusal;
-use crate::queues::members::{CoordinatorStart, Heartbeat, Member, Members};
+use crate::queues::QueueRefusal;
+use crate::queues::members::{CoordinatorStart, Heartbeat, ShareMember, ShareMembers};
 use crate::shard::api::admin::error_code;
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::access::rights::Rights;
@@ -45,10 +45,10 @@ const MISSING_TOPIC_MS: u32 = 1_000;
 /// How soon a subscription is proposed again if the catalog hasn't applied it.
 const PROPOSAL_MS: u32 = 1_000;
 
-const NOT_FOUND: Refusal = (ErrorCode::GROUP_ID_NOT_FOUND, "There is no such share group.");
+const NOT_FOUND: QueueRefusal = (ErrorCode::GROUP_ID_NOT_FOUND, "There is no such share group.");
 
 /// Refuses ids that no share group or member can have.
-pub(super) fn check_ids(group: &str, member: &str) -> Result<(), Refusal> {
+pub(super) fn check_ids(group: &str, member: &str) -> Result<(), QueueRefusal> {
     if !(1..=CONSUMER_GROUP_NAME_BYTES_MAX).contains(&group.len()) {
         return Err((ErrorCode::INVALID_REQUEST, "The id of a share group has 1 to 1024 bytes."));
     }
@@ -77,7 +77,7 @@ pub(super) fn route<'g>(
     groups: &'g RaftGroups,
     rights: Rights<'_>,
     id: &str,
-) -> Result<(&'g Log, &'g Members), Refusal> {
+) -> Result<(&'g Log, &'g ShareMembers), QueueRefusal> {
     rights
         .group(id)
         .map_err(|code| (code, "No ACL allows this client to do that with the share group."))?;
@@ -109,7 +109,7 @@ pub(crate) fn check_empty(
     groups: &RaftGroups,
     (rights, now): (Rights<'_>, Time),
     id: &str,
-) -> Result<bool, Refusal> {
+) -> Result<bool, QueueRefusal> {
     let (_, members) = route(catalog, groups, rights, id)?;
     if members.group(id).is_some() {
         return Err((ErrorCode::NON_EMPTY_GROUP, "The share group has members: stop them first."));
@@ -151,7 +151,7 @@ impl Sharing<'_> {
     fn check_heartbeat(
         &self,
         request: &ShareGroupHeartbeatRequest,
-    ) -> Result<Option<Vec<String>>, Refusal> {
+    ) -> Result<Option<Vec<String>>, QueueRefusal> {
         let (id, rights) = (&request.group_id, self.rights());
         let (log, _) = route(self.catalog, self.groups, rights, id)?;
         check_ids(id, &request.member_id)?;
@@ -270,7 +270,7 @@ impl Sharing<'_> {
         self.connections.respond(request_context, &response);
     }
 
-    fn describe(&self, id: &str) -> Result<DescribedGroup, Refusal> {
+    fn describe(&self, id: &str) -> Result<DescribedGroup, QueueRefusal> {
         let (log, members) = route(self.catalog, self.groups, self.rights(), id)?;
         if !is_share_group(self.catalog, log, id) {
             return Err(NOT_FOUND);
@@ -287,7 +287,11 @@ impl Sharing<'_> {
             .with_members(members.collect::<Result<_, _>>()?))
     }
 
-    fn describe_member(&self, id: &str, member: &Member) -> Result<DescribedMember, Refusal> {
+    fn describe_member(
+        &self,
+        id: &str,
+        member: &ShareMember,
+    ) -> Result<DescribedMember, QueueRefusal> {
         for name in &member.topics {
             self.rights()
                 .topic(name)

@@ -20,8 +20,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::metadata::{Catalog, Command};
-use crate::queues::Leader;
-use crate::queues::members::{CoordinatorStart, Members};
+use crate::queues::QueueLeader;
+use crate::queues::members::{CoordinatorStart, ShareMembers};
 use crate::replicated::Caller;
 use crate::shard::api::fetch::{FetchContext, Fetches, ReadFor};
 use crate::shard::api::random::Random;
@@ -43,7 +43,7 @@ use maintenance::Maintenance;
 use offsets::Questions;
 use opened::Opened;
 use sessions::ShareSessions;
-use survey::Survey;
+use survey::QueueSurvey;
 
 mod calls;
 mod gather;
@@ -94,7 +94,7 @@ pub(crate) struct Shares {
     preparing: BTreeMap<(TopicId, u64), Time>,
     questions: Questions,
     maintenance: Maintenance,
-    survey: Survey,
+    survey: QueueSurvey,
 }
 
 /// The parts of the shard that the handlers need.
@@ -134,7 +134,7 @@ impl Shares {
             preparing: BTreeMap::new(),
             questions: Questions::default(),
             maintenance: Maintenance::default(),
-            survey: Survey::default(),
+            survey: QueueSurvey::default(),
         }
     }
 
@@ -182,7 +182,7 @@ pub(crate) fn append(groups: &mut RaftGroups, by: Time) -> bool {
     for log in groups.iter_mut().map(|group| &mut group.log) {
         let is_due =
             log.leaders.queues.leader.as_ref().is_some_and(|leader| leader.append_at() <= by);
-        any |= is_due && !log.refuses_decisions() && log.take_decisions::<Leader>();
+        any |= is_due && !log.refuses_decisions() && log.take_decisions::<QueueLeader>();
     }
     any
 }
@@ -198,7 +198,9 @@ impl<'a> Sharing<'a> {
             self.state.led.extract_if(.., |id| self.groups.get(*id).is_none()).collect();
         self.state.led.clear();
         for log in self.groups.iter_mut().map(|group| &mut group.log) {
-            if log.lead(|log, _| Leader::recover(&log.stores.queues, Members::new(since), bounds)) {
+            if log.lead(|log, _| {
+                QueueLeader::recover(&log.stores.queues, ShareMembers::new(since), bounds)
+            }) {
                 gone.push(log.id);
             }
             if log.leaders.queues.leader.is_some() {
@@ -213,7 +215,7 @@ impl<'a> Sharing<'a> {
     pub(crate) fn keep_workers_connected(&mut self) {
         let leaders =
             self.groups.iter().filter_map(|group| group.log.leaders.queues.leader.as_deref());
-        for owner in leaders.flat_map(Leader::owners) {
+        for owner in leaders.flat_map(QueueLeader::owners) {
             if let Some(session) = self.state.sessions.get_mut(owner) {
                 self.connections.note_busy(session.connection);
             }
@@ -251,7 +253,7 @@ impl<'a> Sharing<'a> {
         has_more || !self.state.runnable.is_empty() || self.state.lines.is_woken()
     }
 
-    fn leader(&mut self, raft_group: RaftGroupId) -> Option<&mut Leader> {
+    fn leader(&mut self, raft_group: RaftGroupId) -> Option<&mut QueueLeader> {
         self.groups.get_mut(raft_group)?.log.leaders.queues.leader.as_deref_mut()
     }
 

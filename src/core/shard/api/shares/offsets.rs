@@ -14,7 +14,7 @@ use super::members::route;
 use super::spot::{Spot, within};
 use super::{Shares, Sharing};
 use crate::queues::QueueId;
-use crate::queues::message::{Asked, Message, QUEUES_PER_MESSAGE};
+use crate::queues::message::{AskedQueue, QUEUES_PER_MESSAGE, QueueMessage};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{Output, ResponseSlice};
 use crate::shard::boundary::request_ids::RequestContext;
@@ -43,7 +43,7 @@ const ASKS_MAX: u32 = 6;
 pub(super) struct Questions {
     /// The waiting requests, each under a random number. So an answer that was meant for another
     /// coordinator matches none of them.
-    waiting: BTreeMap<u64, Question>,
+    waiting: BTreeMap<u64, OffsetsQuestion>,
     inbox: Vec<Arrived>,
 }
 
@@ -60,7 +60,7 @@ struct Arrived {
 #[derive(Debug)]
 struct OpenQueue {
     raft_group: RaftGroupId,
-    asked: Asked,
+    asked: AskedQueue,
     /// The entries of the response that get the answer. A request may name a queue more than once.
     slots: Vec<ResponseSlot>,
 }
@@ -74,7 +74,7 @@ struct ResponseSlot {
 }
 
 #[derive(Debug)]
-struct Question {
+struct OffsetsQuestion {
     request_context: RequestContext,
     /// A Raft group that this shard leads. The partitions' leaders address their answers to it.
     from: RaftGroupId,
@@ -111,7 +111,7 @@ impl Sharing<'_> {
             return self.tell_jobs(request_context, field);
         }
         let wants_letters = request.unknown_tagged_fields.contains_key(&LETTERS_TAG);
-        let mut question = Question {
+        let mut question = OffsetsQuestion {
             request_context,
             from: RaftGroupId(0),
             groups: Vec::new(),
@@ -187,7 +187,7 @@ impl Sharing<'_> {
 
     /// Notes which queues must be asked about for the group that was last added to a request. Each
     /// is reported with an error until its answer comes.
-    fn open_queues(&self, question: &mut Question) {
+    fn open_queues(&self, question: &mut OffsetsQuestion) {
         let at = question.groups.len() - 1;
         let GroupOffsets { id, topics, .. } = &mut question.groups[at];
         for (topic_at, topic) in topics.iter_mut().enumerate() {
@@ -197,7 +197,7 @@ impl Sharing<'_> {
                 };
                 *found = Err(ErrorCode::LEADER_NOT_AVAILABLE);
                 topic.altered.extend(spot.altered().map(|(_, offset)| (*number, offset)));
-                let asked = Asked { id: spot.id, altered: spot.altered() };
+                let asked = AskedQueue { id: spot.id, altered: spot.altered() };
                 let new = OpenQueue { raft_group: spot.place.group, asked, slots: Vec::new() };
                 let slot = ResponseSlot { group: at, topic: topic_at, partition: partition_at };
                 question.open.entry(spot.id).or_insert(new).slots.push(slot);
@@ -224,7 +224,7 @@ impl Sharing<'_> {
             let by_group = open.chunk_by(|queue, next| queue.raft_group == next.raft_group);
             for some in by_group.flat_map(|queues| queues.chunks(QUEUES_PER_MESSAGE)) {
                 let queues = some.iter().map(|queue| queue.asked).collect();
-                let message = Message::Question { from: question.from, request, queues };
+                let message = QueueMessage::Question { from: question.from, request, queues };
                 messages.push((some[0].raft_group, message));
             }
         }
@@ -236,11 +236,11 @@ impl Sharing<'_> {
     fn handle_arrived(&mut self) {
         while let Some(Arrived { group, bytes, is_from_here }) = self.state.questions.inbox.pop() {
             let is_taken =
-                Message::decode(&bytes).is_ok_and(|message| self.receive(group, message));
+                QueueMessage::decode(&bytes).is_ok_and(|message| self.receive(group, message));
             if is_from_here
                 && !is_taken
                 && let Some(leader) = self.cluster.leading(group)
-                && let Ok(message) = Message::decode(&bytes)
+                && let Ok(message) = QueueMessage::decode(&bytes)
             {
                 self.peers.tell_queues(leader.node, group, &message.encode());
             }
@@ -248,9 +248,10 @@ impl Sharing<'_> {
     }
 
     fn answer_finished(&mut self) {
-        let is_over =
-            |_: &u64, question: &mut Question| question.open.is_empty() || question.asks > ASKS_MAX;
-        for (_, Question { request_context, groups, .. }) in
+        let is_over = |_: &u64, question: &mut OffsetsQuestion| {
+            question.open.is_empty() || question.asks > ASKS_MAX
+        };
+        for (_, OffsetsQuestion { request_context, groups, .. }) in
             self.state.questions.waiting.extract_if(.., is_over)
         {
             let api = api_index(request_context.header.api_key)
@@ -266,7 +267,7 @@ impl Sharing<'_> {
         }
     }
 
-    fn send(&mut self, group: RaftGroupId, message: &Message) {
+    fn send(&mut self, group: RaftGroupId, message: &QueueMessage) {
         let to = shard_of_group(group, self.config.shards);
         let message = message.encode().into();
         match to == self.config.shard {
@@ -280,17 +281,17 @@ impl Sharing<'_> {
 
     /// Handles a question or an answer about queues. Returns whether the message was for this
     /// shard.
-    fn receive(&mut self, group: RaftGroupId, message: Message) -> bool {
+    fn receive(&mut self, group: RaftGroupId, message: QueueMessage) -> bool {
         match message {
-            Message::Question { from, request, queues } => {
+            QueueMessage::Question { from, request, queues } => {
                 if self.leader(group).is_none() {
                     return false;
                 }
                 let queues =
                     queues.iter().map(|asked| (asked.id, self.state_of(group, asked))).collect();
-                self.send(from, &Message::Answer { request, queues });
+                self.send(from, &QueueMessage::Answer { request, queues });
             }
-            Message::Answer { request, queues } => {
+            QueueMessage::Answer { request, queues } => {
                 let Some(question) = self.state.questions.waiting.get_mut(&request) else {
                     return false;
                 };
@@ -308,7 +309,7 @@ impl Sharing<'_> {
     }
 
     /// The state of a queue that this shard leads.
-    fn state_of(&mut self, group: RaftGroupId, asked: &Asked) -> Option<QueueState> {
+    fn state_of(&mut self, group: RaftGroupId, asked: &AskedQueue) -> Option<QueueState> {
         // Using the queue, even for no work, brings its counts up to date with the log start.
         let spot = Spot::of_queue(self.catalog, asked.id);
         spot.and_then(|spot| spot.with(self.groups, self.now, |_, _| ()));

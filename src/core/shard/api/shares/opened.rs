@@ -13,7 +13,7 @@ use hutong_protocol::model::ids::PartitionKey;
 /// Identifies a cached batch. Compaction may change a batch's last offset and its number of
 /// records, so the compacted batch gets a different key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
+struct BatchKey {
     partition: PartitionKey,
     /// Whether the batch is known not to be aborted.
     committed: bool,
@@ -28,15 +28,16 @@ const ENTRY_BYTES: usize = 128;
 #[derive(Debug, Default)]
 pub(super) struct Opened {
     /// `None` for a batch that is too large, or can't be read.
-    batches: BTreeMap<Key, Option<Rc<OpenBatch>>>,
-    order: VecDeque<(Key, usize)>,
+    batches: BTreeMap<BatchKey, Option<Rc<OpenBatch>>>,
+    order: VecDeque<(BatchKey, usize)>,
     bytes: usize,
 }
 
 impl Opened {
     /// The cached batch that contains `offset`, if there is one.
     pub fn find(&self, key: PartitionKey, committed: bool, offset: i64) -> Option<Rc<OpenBatch>> {
-        let key_at = |last_offset| Key { partition: key, committed, last_offset, record_count: 0 };
+        let key_at =
+            |last_offset| BatchKey { partition: key, committed, last_offset, record_count: 0 };
         let (_, batch) = self.batches.range(key_at(offset)..=key_at(i64::MAX)).next()?;
         batch.clone().filter(|batch| batch.header.base_offset <= offset)
     }
@@ -61,7 +62,7 @@ impl<'a> Opener<'a> {
 
     /// Decodes a batch, or finds it in the cache. `None` if the batch can only be sent as it is.
     pub fn open(&mut self, batch: &[u8], header: &BatchHeader) -> Option<Rc<OpenBatch>> {
-        let key = Key {
+        let key = BatchKey {
             partition: self.partition,
             committed: self.committed,
             last_offset: header.last_offset(),

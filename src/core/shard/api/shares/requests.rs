@@ -6,12 +6,12 @@ use kafka_protocol::messages::{GroupId, ShareAcknowledgeRequest, ShareFetchReque
 use kafka_protocol::protocol::StrBytes;
 
 use super::Sharing;
-use super::calls::{Call, Part};
+use super::calls::{Call, SharePart};
 use super::members::check_ids;
-use super::spot::{Named, Spot, Start};
+use super::spot::{NamedPartition, Spot, Start};
 use crate::metadata::PartitionPlacement;
 use crate::metadata::access::quota::QuotaKey;
-use crate::queues::{AcknowledgementBatch, Owner, Refusal, acknowledgements};
+use crate::queues::{AcknowledgementBatch, Owner, QueueRefusal, acknowledgements};
 use crate::replicated::Caller;
 use crate::shard::api::fetch::place;
 use crate::shard::boundary::request_ids::RequestContext;
@@ -24,7 +24,7 @@ use hutong_protocol::limits::{FETCH_WAIT_MS_MAX, SHARE_SESSIONS_MAX};
 use hutong_protocol::model::ids::TopicId;
 
 /// The partitions that a share request names, each with its acknowledgement batches.
-type Said<'a> = BTreeMap<Named, Vec<AcknowledgementBatch<'a>>>;
+type Said<'a> = BTreeMap<NamedPartition, Vec<AcknowledgementBatch<'a>>>;
 
 /// Collects the acknowledgements of a ShareFetch or ShareAcknowledge request. It is a macro because
 /// the two requests have different types for the same fields.
@@ -47,7 +47,7 @@ macro_rules! said {
     }};
 }
 
-const TOO_MANY: Refusal = (
+const TOO_MANY: QueueRefusal = (
     ErrorCode::SHARE_SESSION_LIMIT_REACHED,
     "This broker has too many share sessions, or too many partitions in them.",
 );
@@ -129,7 +129,7 @@ impl Sharing<'_> {
         &self,
         group: &'r Option<GroupId>,
         member: &'r Option<StrBytes>,
-    ) -> Result<(&'r str, &'r str), Refusal> {
+    ) -> Result<(&'r str, &'r str), QueueRefusal> {
         let (group, member) = (group.as_ref().map_or("", |id| id), member.as_deref().unwrap_or(""));
         self.rights().group(group).map_err(|code| (code, "This needs Read on the group."))?;
         check_ids(group, member).map(|()| (group, member))
@@ -141,7 +141,7 @@ impl Sharing<'_> {
         request_context: RequestContext,
         (group, member): (&str, &str),
         epoch: i32,
-    ) -> Result<Owner, Refusal> {
+    ) -> Result<Owner, QueueRefusal> {
         let sessions = &mut self.state.sessions;
         let owner = match (sessions.find(group, member), epoch) {
             (None, OPENING_EPOCH) if sessions.count() >= SHARE_SESSIONS_MAX => {
@@ -214,7 +214,7 @@ impl Sharing<'_> {
 
     /// One partition of a share request, with the reason why this shard can't serve it, if there is
     /// one.
-    pub(super) fn part_of(&mut self, named: Named) -> Part {
+    pub(super) fn part_of(&mut self, named: NamedPartition) -> SharePart {
         let (topic_id, partition) = named;
         let topic = self.catalog.topic_by_id(&topic_id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
         let found = topic.and_then(|topic| {
@@ -230,7 +230,7 @@ impl Sharing<'_> {
             Ok(place) if !is_open(&place) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             _ => found.err().unwrap_or_default(),
         };
-        Part::new(named, found.ok().map(|place| place.group), error)
+        SharePart::new(named, found.ok().map(|place| place.group), error)
     }
 
     fn acknowledge_all(&mut self, caller: Caller, call: &mut Call, said: &Said<'_>, flags: Flags) {
@@ -256,10 +256,10 @@ impl Sharing<'_> {
     fn acknowledge(
         &mut self,
         call: &Call,
-        named: Named,
+        named: NamedPartition,
         batches: &[AcknowledgementBatch<'_>],
         flags: Flags,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, QueueRefusal> {
         let all = acknowledgements(batches.iter().copied(), flags.is_renewal)?;
         if all.is_empty() {
             return Ok(false);
@@ -300,7 +300,7 @@ impl Sharing<'_> {
             let known = call.parts[..acknowledged].binary_search_by_key(&named, |part| part.named);
             match known {
                 Ok(at) => call.parts[at].is_read = true,
-                Err(_) => call.parts.push(Part { is_read: true, ..self.part_of(named) }),
+                Err(_) => call.parts.push(SharePart { is_read: true, ..self.part_of(named) }),
             }
         }
         call.parts.sort_by_key(|part| part.named);
@@ -320,7 +320,11 @@ impl Sharing<'_> {
     }
 }
 
-fn check_fetch(request: &ShareFetchRequest, flags: Flags, said: &Said<'_>) -> Result<(), Refusal> {
+fn check_fetch(
+    request: &ShareFetchRequest,
+    flags: Flags,
+    said: &Said<'_>,
+) -> Result<(), QueueRefusal> {
     let wants = [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records];
     let why = if flags.acquire_mode > 1 {
         "ShareAcquireMode must be 0 or 1."

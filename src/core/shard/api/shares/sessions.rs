@@ -6,13 +6,13 @@ use std::rc::Rc;
 
 use siphasher::sip::SipHasher13;
 
-use super::spot::Named;
+use super::spot::NamedPartition;
 use crate::queues::{Owner, QueueId};
 use crate::replicated::Caller;
 use hutong_protocol::model::ids::ConnectionId;
 
 #[derive(Debug)]
-pub(super) struct Session {
+pub(super) struct ShareSession {
     pub group: Rc<str>,
     member: Rc<str>,
     /// The hash of `member`, by which the member gets back the locks of an earlier session.
@@ -26,7 +26,7 @@ pub(super) struct Session {
     pub turn: Option<usize>,
     /// The epoch that the session's next request must have.
     pub epoch: i32,
-    pub partitions: BTreeSet<Named>,
+    pub partitions: BTreeSet<NamedPartition>,
     /// The queues in which the session may have locks, even if it has dropped their partitions.
     pub held: BTreeSet<QueueId>,
     /// The session's latest ShareFetch request.
@@ -36,7 +36,7 @@ pub(super) struct Session {
 /// The sessions of a shard.
 #[derive(Debug, Default)]
 pub(super) struct ShareSessions {
-    all: BTreeMap<Owner, Session>,
+    all: BTreeMap<Owner, ShareSession>,
     /// The sessions by group id and member id.
     by_name: BTreeMap<Rc<str>, BTreeMap<Rc<str>, Owner>>,
     by_connection: BTreeSet<(ConnectionId, Owner)>,
@@ -52,7 +52,7 @@ impl ShareSessions {
         self.by_name.get(group)?.get(member).copied()
     }
 
-    pub fn get_mut(&mut self, owner: Owner) -> Option<&mut Session> {
+    pub fn get_mut(&mut self, owner: Owner) -> Option<&mut ShareSession> {
         self.all.get_mut(&owner)
     }
 
@@ -71,7 +71,7 @@ impl ShareSessions {
             let (group, member) = (Rc::<str>::from(group), Rc::<str>::from(member));
             self.by_name.entry(group.clone()).or_default().insert(member.clone(), owner);
             let claimant = SipHasher13::new().hash(member.as_bytes());
-            Session {
+            ShareSession {
                 group,
                 member,
                 claimant,
@@ -91,7 +91,7 @@ impl ShareSessions {
         owner
     }
 
-    pub fn remove(&mut self, owner: Owner) -> Option<Session> {
+    pub fn remove(&mut self, owner: Owner) -> Option<ShareSession> {
         let session = self.all.remove(&owner)?;
         self.by_connection.remove(&(session.connection, owner));
         let members = self.by_name.get_mut(&session.group)?;

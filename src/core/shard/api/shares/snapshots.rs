@@ -7,23 +7,26 @@ use kafka_protocol::messages::ApiKey;
 
 use super::Sharing;
 use super::calls::Call;
-use super::spot::{Named, Spot, Start};
-use crate::queues::{Queue, Refusal};
+use super::spot::{NamedPartition, Spot, Start};
+use crate::queues::{Queue, QueueRefusal};
 use crate::replicated::Caller;
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::mirror_fields::{Import, MIRROR_TAG, Snapshots, StateSnapshot, Wanted};
+use hutong_protocol::kafka::mirror_fields::{
+    Import, MIRROR_TAG, Snapshots, StateSnapshot, WantedQueues,
+};
 use hutong_protocol::limits::QUEUE_STATE_SNAPSHOT_BYTES_MAX;
 
-const NOT_YET: Refusal = (ErrorCode::LEADER_NOT_AVAILABLE, "The queue isn't ready: try again.");
-const INVALID: Refusal = (ErrorCode::INVALID_REQUEST, "The queue doesn't fit its partition.");
+const NOT_YET: QueueRefusal =
+    (ErrorCode::LEADER_NOT_AVAILABLE, "The queue isn't ready: try again.");
+const INVALID: QueueRefusal = (ErrorCode::INVALID_REQUEST, "The queue doesn't fit its partition.");
 
 impl Sharing<'_> {
     /// Answers a mirror's DescribeShareGroupOffsets request with snapshots of the queues that it
     /// names. A malformed request gets none.
     pub(super) fn tell_state_snapshots(&mut self, request_context: RequestContext, field: &[u8]) {
         let (mut state_snapshots, mut bytes) = (Snapshots::default(), 0);
-        if let Ok(Wanted { group, partitions }) = Wanted::decode(field) {
+        if let Ok(WantedQueues { group, partitions }) = WantedQueues::decode(field) {
             for named in partitions {
                 let found = self.rights().group(&group);
                 let found = found.and_then(|()| self.state_snapshot(&self.spot(&group, named)?));
@@ -47,7 +50,7 @@ impl Sharing<'_> {
         self.answer_with_field(request_context, MIRROR_TAG, &state_snapshots.encode());
     }
 
-    fn spot<'s>(&'s self, group: &'s str, named: Named) -> Result<Spot<'s>, ErrorCode> {
+    fn spot<'s>(&'s self, group: &'s str, named: NamedPartition) -> Result<Spot<'s>, ErrorCode> {
         let spot = Spot::find(self.catalog, group, named).ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
         self.rights().topic(&spot.topic.name).map(|()| spot)
     }
@@ -104,7 +107,7 @@ impl Sharing<'_> {
         self.start(caller, call);
     }
 
-    fn import(&mut self, group: &str, import: &Import) -> Result<(), Refusal> {
+    fn import(&mut self, group: &str, import: &Import) -> Result<(), QueueRefusal> {
         let spot = Spot::find(self.catalog, group, import.partition).ok_or(NOT_YET)?;
         let allowed = self.rights().for_api(ApiKey::AlterConfigs).topic(&spot.topic.name);
         allowed.map_err(|code| (code, "A mirror needs ALTER_CONFIGS on the topic."))?;

@@ -1,8 +1,8 @@
 //! Looks up a queue in the catalog: its share group, its partition and their settings.
 
-use crate::metadata::{Catalog, PartitionPlacement, Reset, ShareConfig, Subscription, Topic};
+use crate::metadata::{Catalog, PartitionPlacement, Reset, ShareConfig, ShareSubscription, Topic};
 use crate::partition::Partition;
-use crate::queues::{Env, Leader, Letters, Live, QueueId, Rules};
+use crate::queues::{Env, Letters, Live, QueueId, QueueLeader, Rules};
 use crate::shard::api::fetch::{place, readable_end, search_from};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
@@ -13,7 +13,7 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Now;
 
 /// A partition as requests name it.
-pub(super) type Named = (TopicId, i32);
+pub(super) type NamedPartition = (TopicId, i32);
 
 /// A share group and a partition with their settings. Together they identify a queue, which may not
 /// have begun yet.
@@ -25,7 +25,7 @@ pub(crate) struct Spot<'a> {
     pub place: PartitionPlacement,
     pub id: QueueId,
     pub config: &'a ShareConfig,
-    subscription: &'a Subscription,
+    subscription: &'a ShareSubscription,
     /// The version of the catalog.
     version: u64,
     pub(super) level: FeatureLevel,
@@ -58,7 +58,11 @@ pub(super) enum Start {
 impl<'a> Spot<'a> {
     /// Looks up a share group's queue in a partition. `None` unless the partition exists and the
     /// group has subscribed to its topic.
-    pub(super) fn find(catalog: &'a Catalog, group: &'a str, named: Named) -> Option<Spot<'a>> {
+    pub(super) fn find(
+        catalog: &'a Catalog,
+        group: &'a str,
+        named: NamedPartition,
+    ) -> Option<Spot<'a>> {
         let (topic_id, partition) = named;
         Spot::in_topic(catalog, group, catalog.topic_by_id(&topic_id)?, partition)
     }
@@ -113,7 +117,7 @@ impl<'a> Spot<'a> {
         Spot::in_topic(catalog, group, topic, partition)
     }
 
-    pub(super) fn named(&self) -> Named {
+    pub(super) fn named(&self) -> NamedPartition {
         (self.topic.id, self.partition)
     }
 
@@ -194,7 +198,7 @@ impl<'a> Spot<'a> {
     /// The time, settings and limits for the queue's decisions. `None` unless this shard leads
     /// `log`.
     pub(super) fn env(&self, log: &Log, now: Now) -> Option<Env<'a>> {
-        let &Leader { bounds, parked, .. } = log.leaders.queues.leader.as_deref()?;
+        let &QueueLeader { bounds, parked, .. } = log.leaders.queues.leader.as_deref()?;
         let (config, partition) = (self.config, log.partitions.by_key(self.place.key));
         let rules = Rules {
             lock_ms: config.lock_ms,

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Sharing;
 use super::spot::Spot;
-use crate::queues::{Backlog, Bound, Count, Oldest, QueueId};
-use crate::shard::api::fetch::{Found, Read, ReadFor};
+use crate::queues::{Bound, CountingRead, KeyBacklog, Oldest, QueueId};
+use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, ReadFor};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::limits::QueueBounds;
@@ -46,13 +46,13 @@ enum QueueWarning {
 #[derive(Debug)]
 struct PlannedRead {
     queue: QueueId,
-    read: Read,
+    read: BrokerRead,
     /// The records that the read is to count. `None` if it samples the queue's oldest record.
-    count: Option<Count>,
+    count: Option<CountingRead>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Survey {
+pub(super) struct QueueSurvey {
     /// The queues that are still to be sampled in this round.
     round: BTreeSet<QueueId>,
     /// The reads that are left for the current queue. The last one is done first.
@@ -70,7 +70,7 @@ pub(super) struct Survey {
     warnings: usize,
 }
 
-impl Survey {
+impl QueueSurvey {
     pub fn add(&mut self, id: QueueId) {
         self.round.insert(id);
     }
@@ -130,7 +130,7 @@ impl Sharing<'_> {
         let start = state.filter(|state| state.lag > 0).map(|state| state.start);
         let is_idle = self.state.lines.get_mut(spot.named(), spot.group).is_none();
         let (survey, place) = (&mut self.state.survey, spot.place);
-        let read = |offsets, bytes_max, committed_only| Read {
+        let read = |offsets, bytes_max, committed_only| BrokerRead {
             place,
             offsets,
             bytes_max,
@@ -160,7 +160,10 @@ impl Sharing<'_> {
     }
 
     /// Handles the result of the survey's current read. Returns how many bytes were examined.
-    pub(super) fn on_surveyed(&mut self, found: Result<Found, ErrorCode>) -> Option<usize> {
+    pub(super) fn on_surveyed(
+        &mut self,
+        found: Result<BrokerReadResult, ErrorCode>,
+    ) -> Option<usize> {
         let survey = &mut self.state.survey;
         survey.is_reading = false;
         let PlannedRead { queue: id, read, count } = survey.reads.pop()?;
@@ -178,7 +181,7 @@ impl Sharing<'_> {
             if let Some(rest) = rest
                 && survey.bytes < QUEUE_BYTES_MAX
             {
-                let read = Read { offsets: rest.offsets.clone(), ..read };
+                let read = BrokerRead { offsets: rest.offsets.clone(), ..read };
                 survey.reads.push(PlannedRead { queue: id, read, count: Some(rest) });
             }
             bytes
@@ -248,7 +251,7 @@ fn of_bound(bound: Bound, bounds: QueueBounds) -> String {
     format!("is stalled and takes no new records, because {why}")
 }
 
-fn of_backlog(Backlog { records, first, key }: &Backlog, bounds: QueueBounds) -> String {
+fn of_backlog(KeyBacklog { records, first, key }: &KeyBacklog, bounds: QueueBounds) -> String {
     format!(
         "has a backlog of {records} records with the key \"{key}\", and at {} all other keys wait \
          too: see why the record at offset {first} takes long, or use more keys",

@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use super::calls::Call;
 use super::opened::Opener;
-use crate::queues::{Env, Live, Step};
+use crate::queues::{Env, Live, NextRead};
 use crate::shard::api::fetch::{Piece, Response};
 use hutong_protocol::kafka::queue_headers::{latest_due, latest_due_in};
 use hutong_protocol::kafka::record_batch::{self, BatchHeader};
@@ -160,7 +160,7 @@ impl Taken {
 pub(super) struct Delivery<'a, 'b> {
     pub live: &'a mut Live,
     pub env: &'a Env<'a>,
-    pub step: Step,
+    pub step: NextRead,
     pub call: &'a mut Call,
     /// The index of the partition in the request's `parts`.
     pub at: usize,
@@ -241,7 +241,7 @@ impl Delivery<'_, '_> {
         let call = &mut *self.call;
         let want = call.want.as_mut().expect("the step was made for it");
         let acquired = &mut call.parts[self.at].taken.acquired;
-        let mut step = Step { records: room, ..self.step.clone() };
+        let mut step = NextRead { records: room, ..self.step.clone() };
         let mut reached = offsets.start;
         let mut take = |run: Range<i64>| {
             self.live.skip(&step, std::mem::replace(&mut reached, run.end)..run.start);

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::Transacting;
 use super::codes::code_of;
-use super::waiting::{Reply, Waiting};
+use super::waiting::{Reply, WaitingTransactionRequest};
 use crate::metadata::PartitionPlacement;
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::transactions::Producer;
@@ -86,7 +86,7 @@ impl Transacting<'_> {
         aborting.is_done = aborting.asked.iter().flatten().map(|abort| (*abort, false)).collect();
         let missing = aborting.is_done.keys().map(|(group, _)| *group).collect();
         let (reply, until) = (Reply::Abort(aborting), self.now.time.after_ms(TRANSACTION_WAIT_MS));
-        self.wait_or_respond(Waiting { request_context, reply, missing, until });
+        self.wait_or_respond(WaitingTransactionRequest { request_context, reply, missing, until });
     }
 
     /// Aborts a producer's open transaction. With `start`, only if it begins at that offset.

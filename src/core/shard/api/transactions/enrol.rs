@@ -7,10 +7,10 @@ use kafka_protocol::messages::TxnOffsetCommitRequest;
 
 use super::Transacting;
 use super::codes::{code_of, protocol_of};
-use super::waiting::{Attempt, Refusals, Reply, Waiting};
+use super::waiting::{Attempt, Refusals, Reply, WaitingTransactionRequest};
 use crate::shard::api::produce::checks::find_topic;
 use crate::shard::log::Log;
-use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
+use crate::transactions::{Enrolment, Pass, Producer, TransactionPart, TransactionRefusal};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::produce::ProduceRequest;
 use hutong_protocol::kafka::record_batch::BatchHeader;
@@ -21,7 +21,7 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// The partitions or offsets that a request writes to, by Raft group.
-type Parts = BTreeMap<RaftGroupId, Vec<Part>>;
+type PartsByGroup = BTreeMap<RaftGroupId, Vec<TransactionPart>>;
 
 /// Checks that the producer's open transaction may write to these partitions or offsets of a Raft
 /// group. Returns the transaction's number, and the `Pass` that ties a queued batch to it.
@@ -32,14 +32,16 @@ pub(crate) fn admitted(
     log: &mut Log,
     enrolment: &Enrolment<'_>,
     refusals: &Refusals,
-) -> Result<(u64, Pass), Fault> {
+) -> Result<(u64, Pass), TransactionRefusal> {
     let leader = log.leaders.transactions.leader.as_mut();
     leader.and_then(|leader| leader.admitted(enrolment)).ok_or_else(|| {
         match refusals.iter().find(|(group, _)| *group == log.id) {
             Some((_, fault)) => *fault,
-            None if enrolment.id.len() > TRANSACTIONAL_ID_BYTES_MAX => Fault::UnknownProducer,
-            None if log.had_too_many_aborted() => Fault::TooMany,
-            None => Fault::Busy,
+            None if enrolment.id.len() > TRANSACTIONAL_ID_BYTES_MAX => {
+                TransactionRefusal::UnknownProducer
+            }
+            None if log.had_too_many_aborted() => TransactionRefusal::TooMany,
+            None => TransactionRefusal::Busy,
         }
     })
 }
@@ -59,7 +61,7 @@ impl Transacting<'_> {
         else {
             return true;
         };
-        let (mut producer, mut parts, mut last_topic) = (None, Parts::new(), 0);
+        let (mut producer, mut parts, mut last_topic) = (None, PartsByGroup::new(), 0);
         let found = request.partitions().map_while(Result::ok).filter_map(|partition| {
             let topic = find_topic(self.catalog, request.by_id, &partition, &mut last_topic)?;
             let placement = topic.partitions.get(usize::try_from(partition.partition).ok()?)?;
@@ -70,7 +72,10 @@ impl Transacting<'_> {
         });
         for (placement, batch) in found.take(TRANSACTION_PARTS_MAX) {
             producer.get_or_insert(Producer { id: batch.producer_id, epoch: batch.producer_epoch });
-            parts.entry(placement.group).or_default().push(Part::Partition(placement.first_key));
+            parts
+                .entry(placement.group)
+                .or_default()
+                .push(TransactionPart::Partition(placement.first_key));
         }
         let wait_ms = u32::try_from(request.timeout_ms).unwrap_or(0).min(TRANSACTION_WAIT_MS);
         producer.is_none_or(|producer| self.enrol(attempt, id, producer, &parts, wait_ms))
@@ -86,8 +91,8 @@ impl Transacting<'_> {
         group: RaftGroupId,
     ) -> Option<Result<u64, ErrorCode>> {
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
-        let (id, parts) = (request.transactional_id.as_str(), &[Part::Offsets(group)]);
-        let all = Parts::from([(group, parts.to_vec())]);
+        let (id, parts) = (request.transactional_id.as_str(), &[TransactionPart::Offsets(group)]);
+        let all = PartsByGroup::from([(group, parts.to_vec())]);
         if !self.enrol(attempt, id, producer, &all, TRANSACTION_WAIT_MS) {
             return None;
         }
@@ -107,7 +112,7 @@ impl Transacting<'_> {
         Attempt { request_context, frame, resumed }: Attempt<'_>,
         id: &str,
         producer: Producer,
-        parts: &Parts,
+        parts: &PartsByGroup,
         wait_ms: u32,
     ) -> bool {
         if id.len() > TRANSACTIONAL_ID_BYTES_MAX || resumed.is_some() {
@@ -136,7 +141,10 @@ impl Transacting<'_> {
             return true;
         }
         let reply = Reply::Resume(frame.clone(), Vec::new());
-        self.state.wait(Waiting { request_context, reply, missing, until }, self.connections);
+        self.state.wait(
+            WaitingTransactionRequest { request_context, reply, missing, until },
+            self.connections,
+        );
         false
     }
 }

@@ -16,7 +16,7 @@ use crate::shard::cluster::view::ClusterView;
 use crate::shard::log::read_barrier::ReadBarrier;
 use crate::shard::peers::Peers;
 use crate::shard::replication::groups::RaftGroups;
-use crate::transactions::{Context, Leader};
+use crate::transactions::{TransactionContext, TransactionLeader};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
 use hutong_protocol::limits::TRANSACTIONAL_ID_BYTES_MAX;
@@ -69,20 +69,24 @@ impl Transacting<'_> {
         }
     }
 
-    fn leader(&mut self, group: RaftGroupId) -> Option<&mut Leader> {
+    fn leader(&mut self, group: RaftGroupId) -> Option<&mut TransactionLeader> {
         let log = &mut self.groups.get_mut(group)?.log;
         self.state.leader(log, self.cluster, self.connections, self.now)
     }
 
     /// Calls `decide` with a Raft group's transaction state, if this shard leads the group and the
     /// disk has room.
-    fn with(&mut self, group: RaftGroupId, decide: impl FnOnce(&mut Leader, &mut Context<'_>)) {
+    fn with(
+        &mut self,
+        group: RaftGroupId,
+        decide: impl FnOnce(&mut TransactionLeader, &mut TransactionContext<'_>),
+    ) {
         let Some(group) = self.groups.get_mut(group).filter(|group| !group.log.refuses_decisions())
         else {
             return;
         };
         let proof = self.read_barrier.proof(self.now).filter(|found| found.wallclock().is_some());
-        let mut context = Context {
+        let mut context = TransactionContext {
             now: self.now,
             id_expiration_ms: self.catalog.broker_config().transactions.id_expiration_ms,
             confirmed_at: proof.map(|proof| proof.at()),
@@ -102,7 +106,7 @@ impl Transacting<'_> {
         for index in self.groups.indexes() {
             let group = self.groups.at(index).log.id;
             if self.leader(group).is_some() && is_serving {
-                self.with(group, Leader::expire);
+                self.with(group, TransactionLeader::expire);
             }
         }
         self.exchange(is_serving);
@@ -118,6 +122,8 @@ impl Transacting<'_> {
 
     /// Passes the leaders' decisions to the journals. Returns whether there were any.
     pub fn append(&mut self) -> bool {
-        self.groups.iter_mut().fold(false, |any, group| group.log.take_decisions::<Leader>() | any)
+        self.groups
+            .iter_mut()
+            .fold(false, |any, group| group.log.take_decisions::<TransactionLeader>() | any)
     }
 }

@@ -1,7 +1,7 @@
 //! Decides which connections may speak the peer protocol. That protocol shares its ports with the
 //! clients, and bypasses all ACLs on topics.
 
-use super::login::Step;
+use super::login::LoginStage;
 use super::rights::Asker;
 use super::{Session, Sessions};
 use crate::shard::boundary::gossip::Staleness;
@@ -41,7 +41,7 @@ impl Sessions {
         if session.is_node {
             return Trust::FULL;
         }
-        if !matches!(session.step, Step::Done) || now >= session.expires {
+        if !matches!(session.step, LoginStage::Done) || now >= session.expires {
             return Trust::NONE;
         }
         if client.principal != ANONYMOUS && self.staleness == Staleness::RightsOutOfDate {

@@ -42,7 +42,7 @@ const AGAIN_INTERVAL: Duration = Duration::from_secs(1);
 const LAST_RESPONSE_TIME: Duration = Duration::from_millis(100);
 
 /// How far a login is.
-pub(super) enum Step {
+pub(super) enum LoginStage {
     /// The client hasn't chosen a mechanism.
     Fresh {
         requests: u8,
@@ -99,31 +99,35 @@ impl Login<'_> {
         let is = |api: ApiKey| frame.starts_with(&(api as i16).to_be_bytes());
         let is_valid = session.logged_in.is_some() && self.audit.now.time < session.expires;
         let why = match &mut session.step {
-            Step::Done if self.audit.now.time < session.expires => return true,
+            LoginStage::Done if self.audit.now.time < session.expires => return true,
             _ if frame.len() > UNAUTHENTICATED_FRAME_BYTES_MAX && session.logged_in.is_none() => {
                 "it sent a large request before it logged in"
             }
-            Step::Done | Step::Fresh { .. } if is(ApiKey::SaslHandshake) => return true,
-            Step::Done => "its session has ended, and it didn't log in again",
-            Step::Fresh { requests } if is(ApiKey::ApiVersions) => {
+            LoginStage::Done | LoginStage::Fresh { .. } if is(ApiKey::SaslHandshake) => {
+                return true;
+            }
+            LoginStage::Done => "its session has ended, and it didn't log in again",
+            LoginStage::Fresh { requests } if is(ApiKey::ApiVersions) => {
                 *requests += 1;
                 if *requests <= UNAUTHENTICATED_REQUESTS_MAX {
                     return true;
                 }
                 "it keeps asking for the API versions"
             }
-            Step::Fresh { .. } => {
+            LoginStage::Fresh { .. } => {
                 "it sent a request before it logged in: set its security.protocol to the listener's"
             }
-            Step::Exchange(exchange) if exchange.is_bare => {
+            LoginStage::Exchange(exchange) if exchange.is_bare => {
                 let mechanism = exchange.mechanism;
                 self.on_token(Token { request_id, header: None, mechanism }, frame);
                 return false;
             }
-            Step::Exchange(_) if is(ApiKey::SaslAuthenticate) => return true,
+            LoginStage::Exchange(_) if is(ApiKey::SaslAuthenticate) => return true,
             // Some clients go on with their requests while they log in again.
-            Step::Exchange(_) if is_valid && !is(ApiKey::SaslHandshake) => return true,
-            Step::Exchange(_) | Step::Failed(_) => "it sent a request in the middle of its login",
+            LoginStage::Exchange(_) if is_valid && !is(ApiKey::SaslHandshake) => return true,
+            LoginStage::Exchange(_) | LoginStage::Failed(_) => {
+                "it sent a request in the middle of its login"
+            }
         };
         self.break_off(request_id.connection, why);
         false
@@ -156,7 +160,8 @@ impl Login<'_> {
             }
             (Some(mechanism), last) => {
                 let proof = Proof::None;
-                session.step = Step::Exchange(Box::new(Exchange { mechanism, is_bare, proof }));
+                session.step =
+                    LoginStage::Exchange(Box::new(Exchange { mechanism, is_bare, proof }));
                 if last.is_some() && session.expires != Time::NEVER {
                     let deadline = session.expires.max(now + LOGIN_TIME);
                     self.sessions.close_at(connection, Some(deadline));
@@ -184,7 +189,7 @@ impl Login<'_> {
 
     pub(super) fn exchange(&mut self, connection: ConnectionId) -> Option<&mut Exchange> {
         match &mut self.sessions.get_mut(connection)?.step {
-            Step::Exchange(exchange) => Some(exchange),
+            LoginStage::Exchange(exchange) => Some(exchange),
             _ => None,
         }
     }
@@ -223,7 +228,7 @@ impl Login<'_> {
         let pause = lifetime.map_or(AGAIN_INTERVAL, |lifetime| AGAIN_INTERVAL.min(lifetime / 4));
         let again_from = if is_again { now + pause } else { now };
         Rc::make_mut(&mut session.client).principal = principal_of(user);
-        session.step = Step::Done;
+        session.step = LoginStage::Done;
         session.logged_in = Some(LoggedIn { mechanism: token.mechanism, again_from });
         session.expires = lifetime.map_or(Time::NEVER, |lifetime| now + lifetime);
         self.audit.logged_in(&session.client, token.mechanism.name());
@@ -256,7 +261,7 @@ impl Login<'_> {
     pub(super) fn fail_later(&mut self, token: Token) {
         let (connection, now) = (token.request_id.connection, self.audit.now.time);
         let Some(session) = self.sessions.get_mut(connection) else { return };
-        session.step = Step::Failed(Some(token));
+        session.step = LoginStage::Failed(Some(token));
         let delay = self.checks.count_failure(&session.client.host, now);
         self.sessions.close_at(connection, Some(now + delay));
         self.connections.hold(token.request_id);
@@ -265,7 +270,7 @@ impl Login<'_> {
     /// Closes a connection whose login can't go on.
     pub(super) fn break_off(&mut self, connection: ConnectionId, why: &str) {
         if let Some(session) = self.sessions.get_mut(connection) {
-            session.step = Step::Failed(None);
+            session.step = LoginStage::Failed(None);
             self.audit.login_failed(&session.client, "SASL", why);
         }
         self.connections.close(connection);
@@ -282,7 +287,7 @@ impl Login<'_> {
                 Some(Mechanism::OauthBearer) | None => true,
             };
             if !exists {
-                (session.step, session.logged_in) = (Step::Failed(None), None);
+                (session.step, session.logged_in) = (LoginStage::Failed(None), None);
                 ended.push(session.connection);
             }
         }
@@ -299,7 +304,7 @@ impl Login<'_> {
         self.sessions.next_deadline().filter(|deadline| *deadline <= self.audit.now.time)?;
         let (_, connection) = self.sessions.deadlines.pop_first()?;
         match self.sessions.get(connection)?.step {
-            Step::Failed(Some(Token { request_id, header: Some(header), mechanism })) => {
+            LoginStage::Failed(Some(Token { request_id, header: Some(header), mechanism })) => {
                 // An unknown user and a wrong password get the same message, so that it doesn't
                 // reveal which users exist.
                 let name = mechanism.name();
@@ -309,7 +314,7 @@ impl Login<'_> {
                     .with_error_message(Some(StrBytes::from_string(why)));
                 self.connections.respond(RequestContext { id: request_id, header }, &response);
             }
-            Step::Exchange(_) => self.break_off(connection, "its login took too long"),
+            LoginStage::Exchange(_) => self.break_off(connection, "its login took too long"),
             _ => {}
         }
         self.connections.close(connection);

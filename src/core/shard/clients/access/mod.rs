@@ -19,7 +19,7 @@ use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::names::{ANONYMOUS, Protocol, TlsPeer, USER_PREFIX, principal_of};
 use hutong_protocol::security::secret::Secret;
-use login::{LOGIN_TIME, LoggedIn, Step};
+use login::{LOGIN_TIME, LoggedIn, LoginStage};
 use rights::{Asker, Denial, Rights};
 use writable::Writable;
 
@@ -78,7 +78,7 @@ struct Session {
     is_node: bool,
     /// Whether the connection was counted towards the limit for its address.
     is_counted: bool,
-    step: Step,
+    step: LoginStage,
     logged_in: Option<LoggedIn>,
     /// From this time on, the client must log in again before any other request.
     expires: Time,
@@ -126,7 +126,7 @@ impl Sessions {
             client: Rc::new(Client { principal: ANONYMOUS.into(), host: host.into(), listener }),
             is_node: false,
             is_counted: false,
-            step: if must_log_in { Step::Fresh { requests: 0 } } else { Step::Done },
+            step: if must_log_in { LoginStage::Fresh { requests: 0 } } else { LoginStage::Done },
             logged_in: None,
             expires: Time::NEVER,
             deadline: None,
@@ -142,10 +142,10 @@ impl Sessions {
         let Some(session) = self.get_mut(connection) else { return };
         session.is_node = *peer == TlsPeer::Node;
         match (&session.step, peer) {
-            (Step::Done, TlsPeer::User(name)) => {
+            (LoginStage::Done, TlsPeer::User(name)) => {
                 Rc::make_mut(&mut session.client).principal = principal_of(name);
             }
-            (Step::Done, _) => {}
+            (LoginStage::Done, _) => {}
             // A client that must log in with SASL gets its identity from there. Its certificate
             // only lets it connect (KIP-684).
             _ => self.close_at(connection, Some(now + LOGIN_TIME)),
@@ -196,7 +196,7 @@ impl Sessions {
         };
         self.checks_writes = access.authorizer;
         (self.entered_writable, self.inspects) = session.map_or((0, true), |session| {
-            let is_known = matches!(session.step, Step::Done) && now < session.expires;
+            let is_known = matches!(session.step, LoginStage::Done) && now < session.expires;
             let inspects = !is_known
                 || !session.is_counted
                 || !access.quotas.is_empty()
@@ -225,8 +225,9 @@ impl Sessions {
 
     /// The client at the other end of a connection, unless its first login is still to come.
     pub(crate) fn known_client(&self, connection: ConnectionId) -> Option<&Rc<Client>> {
-        let is_known =
-            |session: &&Session| matches!(session.step, Step::Done) || session.logged_in.is_some();
+        let is_known = |session: &&Session| {
+            matches!(session.step, LoginStage::Done) || session.logged_in.is_some()
+        };
         self.get(connection).filter(is_known).map(|session| &session.client)
     }
 

@@ -16,7 +16,7 @@ use rustc_hash::FxHashMap;
 
 use super::Client;
 use crate::metadata::access::Access;
-use crate::metadata::access::quota::{Name, QuotaKey, canonical_address};
+use crate::metadata::access::quota::{EntityPart, QuotaKey, canonical_address};
 use crate::shard::clients::connections::Connections;
 use hutong_protocol::limits::{QUOTA_BUDGETS_MAX, USER_NAME_BYTES_MAX};
 use hutong_protocol::model::ids::ConnectionId;
@@ -66,22 +66,22 @@ struct Meter {
     client_id: String,
     version: u64,
     /// In the order of `QuotaKey::ALL`.
-    budgets: [Option<Budget>; 4],
+    budgets: [Option<QuotaBudget>; 4],
     since_pause: Duration,
     has_fetched: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Budget {
+struct QuotaBudget {
     /// A hash of the quota and of the names that share it. It is the same on every shard.
     id: u64,
     rate: f64,
 }
 
-impl Budget {
-    fn of(access: &Access, key: QuotaKey, names: [&str; 3]) -> Option<Budget> {
+impl QuotaBudget {
+    fn of(access: &Access, key: QuotaKey, names: [&str; 3]) -> Option<QuotaBudget> {
         let (entity, rate) = access.quota(key, names)?;
-        let shared = entity.0.each_ref().map(|name| u8::from(*name == Name::Absent));
+        let shared = entity.0.each_ref().map(|name| u8::from(*name == EntityPart::Absent));
         let name = |at: usize| if shared[at] == 1 { &[][..] } else { names[at].as_bytes() };
         // The rate is part of the id, so that a changed quota begins with a fresh bucket.
         let parts = [&[key as u8][..], &rate.0.to_le_bytes(), &shared, name(0), name(1), name(2)];
@@ -89,7 +89,7 @@ impl Budget {
             Secret::default().derive(parts).expose().first_chunk().copied().map(u64::from_le_bytes)
         };
         let id = hash(&parts)? & !OWNER_BITS | hash(&[name(0), name(2)])? & OWNER_BITS;
-        Some(Budget { id, rate: rate.0 })
+        Some(QuotaBudget { id, rate: rate.0 })
     }
 
     fn cost(self, amount: usize) -> Duration {
@@ -100,7 +100,7 @@ impl Budget {
 impl Meter {
     fn look_up(&mut self, access: &Access, client: &Client) {
         let names = [client.user(), &self.client_id, ""];
-        self.budgets = QuotaKey::ALL.map(|key| Budget::of(access, key, names));
+        self.budgets = QuotaKey::ALL.map(|key| QuotaBudget::of(access, key, names));
         self.version = access.version;
     }
 }
@@ -205,7 +205,7 @@ impl Quotas {
     /// Charges a new connection to its address's quota for connections. Returns how long the
     /// connection must wait, or `None` if it must be closed.
     pub fn connect(&mut self, host: &str, access: &Access, now: Time) -> Option<Duration> {
-        let of = |ip: String| Budget::of(access, QuotaKey::Connections, ["", "", &ip]);
+        let of = |ip: String| QuotaBudget::of(access, QuotaKey::Connections, ["", "", &ip]);
         let Some(budget) = canonical_address(host).and_then(of) else {
             return Some(Duration::ZERO);
         };
@@ -238,7 +238,7 @@ impl Quotas {
         self.tell_at
     }
 
-    fn spend_here(&mut self, budget: Budget, cost: Duration, now: Time) {
+    fn spend_here(&mut self, budget: QuotaBudget, cost: Duration, now: Time) {
         self.note_spent(budget.id, cost, now);
         let untold = self.untold.entry(self.kept_as(budget.id)).or_default();
         *untold = untold.saturating_add(cost);
@@ -248,7 +248,7 @@ impl Quotas {
         }
     }
 
-    fn debt_of(&self, budget: Budget, now: Time) -> Duration {
+    fn debt_of(&self, budget: QuotaBudget, now: Time) -> Duration {
         let until = self.spent_until.get(&self.kept_as(budget.id)).copied().unwrap_or_default();
         until.since(now + BURST).min(PAUSE_MAX)
     }
@@ -262,7 +262,7 @@ impl Quotas {
         }
     }
 
-    fn budget(&self, connection: ConnectionId, key: QuotaKey) -> Option<Budget> {
+    fn budget(&self, connection: ConnectionId, key: QuotaKey) -> Option<QuotaBudget> {
         self.meters.get(&connection)?.budgets[key as usize]
     }
 }
@@ -275,11 +275,11 @@ mod tests {
     #[test]
     fn beyond_the_limit_of_budgets_all_client_ids_of_a_user_share_one() {
         let (mut access, key) = (Access::default(), QuotaKey::ProducedBytes);
-        let each_client = Entity([Name::Default, Name::Default, Name::Absent]);
+        let each_client = Entity([EntityPart::Default, EntityPart::Default, EntityPart::Absent]);
         access.quotas.insert(each_client, [(key, Rate(1.0))].into());
         // Spends three seconds, and returns the seconds of debt. One second is free.
         let spend = |quotas: &mut Quotas, user, client_id, now| {
-            let budget = Budget::of(&access, key, [user, client_id, ""]).unwrap();
+            let budget = QuotaBudget::of(&access, key, [user, client_id, ""]).unwrap();
             quotas.spend_here(budget, budget.cost(3), now);
             quotas.debt_of(budget, now).as_secs()
         };

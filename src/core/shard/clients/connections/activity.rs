@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use slab::Slab;
 
-use super::flows::{Flow, Flows, Tally};
+use super::flows::{Flow, FlowTally, Flows};
 use super::{Connections, NO_CONNECTION};
 use crate::shard::boundary::request_ids::RequestContext;
-use hutong_protocol::kafka::client_fields::Identity;
+use hutong_protocol::kafka::client_fields::ClientIdentity;
 use hutong_protocol::limits::{
     CLIENT_ID_BYTES_MAX, CLIENT_LIBRARY_BYTES_MAX, CLIENT_RATE_PERIOD, DEPARTED_CLIENT_TIME,
     DEPARTED_CLIENTS_MAX, DEPARTED_TOPICS_MAX, METRICS_CLIENT_ID_BYTES_MAX,
@@ -35,7 +35,7 @@ pub(crate) enum Direction {
 pub(crate) struct Activity {
     /// The user in it is only filled in when the client first writes or reads a topic. Until then
     /// only the session knows the user.
-    pub identity: Identity,
+    pub identity: ClientIdentity,
     pub writes: Flows,
     pub reads: Flows,
     has_fetched: bool,
@@ -45,7 +45,7 @@ pub(crate) struct Activity {
 }
 
 /// A client in a shard's list.
-pub(crate) struct Listed<'a> {
+pub(crate) struct ListedClient<'a> {
     pub place: u64,
     /// `None` if the client has disconnected.
     pub connection: Option<ConnectionId>,
@@ -58,7 +58,7 @@ pub(crate) struct Listed<'a> {
 pub(super) struct Departed {
     /// Each client, with the time at which its last connection was closed.
     slots: Slab<(Time, Activity)>,
-    by_identity: BTreeMap<Identity, usize>,
+    by_identity: BTreeMap<ClientIdentity, usize>,
     by_age: BTreeSet<(Time, usize)>,
     allocated_flows: usize,
 }
@@ -69,7 +69,10 @@ fn cut(text: &str, bytes_max: usize) -> &str {
 
 impl Activity {
     pub(super) fn new(address: String) -> Activity {
-        Activity { identity: Identity { address, ..Identity::default() }, ..Activity::default() }
+        Activity {
+            identity: ClientIdentity { address, ..ClientIdentity::default() },
+            ..Activity::default()
+        }
     }
 
     #[inline(always)]
@@ -196,7 +199,7 @@ impl Connections {
             return true;
         }
         if self.tally.connection == NO_CONNECTION {
-            self.tally = Tally { connection: id, topic: *topic, bytes: 0 };
+            self.tally = FlowTally { connection: id, topic: *topic, bytes: 0 };
         }
         false
     }
@@ -205,7 +208,8 @@ impl Connections {
     /// called before another connection's requests are handled.
     #[inline]
     pub(crate) fn end_tally(&mut self) {
-        let Tally { connection, topic, bytes } = std::mem::replace(&mut self.tally, Tally::NONE);
+        let FlowTally { connection, topic, bytes } =
+            std::mem::replace(&mut self.tally, FlowTally::NONE);
         if bytes > 0 {
             // The bytes are dropped if there was no room for a counter for this topic.
             let _ = self.count_records(connection, Direction::Write, &topic, bytes);
@@ -251,16 +255,16 @@ impl Connections {
     /// The clients from the index `from` on: first the connections that have sent a request, and
     /// then the clients that have disconnected. Each keeps its index while others come and go, so
     /// the list can be read in pages.
-    pub(crate) fn clients_from(&self, from: u64) -> impl Iterator<Item = Listed<'_>> {
+    pub(crate) fn clients_from(&self, from: u64) -> impl Iterator<Item = ListedClient<'_>> {
         let open = (from..self.slots.capacity() as u64).filter_map(|place| {
             let open = self.slots.get(place as usize).filter(|slot| slot.next_request > 0)?;
-            Some(Listed { place, connection: Some(open.id), activity: &open.activity })
+            Some(ListedClient { place, connection: Some(open.id), activity: &open.activity })
         });
         let end = DEPARTED_FROM + self.departed.slots.capacity() as u64;
         let departed = (from.max(DEPARTED_FROM)..end).filter_map(|place| {
             let (since, activity) = self.departed.slots.get((place - DEPARTED_FROM) as usize)?;
             let is_recent = self.now().since(*since) < DEPARTED_CLIENT_TIME;
-            is_recent.then_some(Listed { place, connection: None, activity })
+            is_recent.then_some(ListedClient { place, connection: None, activity })
         });
         open.chain(departed)
     }

@@ -51,15 +51,15 @@ pub(crate) struct Flows {
 /// added to the topic's counter. Looking that counter up for each request would cost the smallest
 /// requests over 1 % of their instructions.
 #[derive(Debug)]
-pub(super) struct Tally {
+pub(super) struct FlowTally {
     pub connection: ConnectionId,
     pub topic: TopicId,
     pub bytes: usize,
 }
 
-impl Tally {
+impl FlowTally {
     /// The empty value, which is used while no connection's requests are being handled.
-    pub const NONE: Tally = Tally { connection: NO_CONNECTION, topic: NO_TOPIC, bytes: 0 };
+    pub const NONE: FlowTally = FlowTally { connection: NO_CONNECTION, topic: NO_TOPIC, bytes: 0 };
 
     /// Counts bytes if they are for this topic. Returns whether they are.
     #[inline(always)]

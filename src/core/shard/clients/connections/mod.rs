@@ -37,19 +37,19 @@ mod flows;
 mod throttle;
 
 use activity::{Activity, Departed};
-pub(crate) use activity::{Direction, Listed};
+pub(crate) use activity::{Direction, ListedClient};
+use flows::FlowTally;
 pub(crate) use flows::Flows;
-use flows::Tally;
 pub use throttle::throttle_ms;
 
 /// Received bytes with complete frames, and how far these have been handled.
 #[derive(Clone, Debug)]
-pub struct Read {
+pub struct ReceivedFrames {
     pub bytes: Bytes,
     at: usize,
 }
 
-impl Read {
+impl ReceivedFrames {
     fn has_frame(&self) -> bool {
         frame_at(&self.bytes, self.at).is_some()
     }
@@ -82,7 +82,7 @@ pub struct Connections {
     unsent_bytes: usize,
     /// The requests and responses of each API.
     pub traffic: Traffic,
-    order: Order,
+    order: OrderWaits,
     /// Connections that are idle for this long are closed. `None` means that none are.
     idle_max: Option<Duration>,
     /// When the connections are next checked for whether they are idle.
@@ -90,12 +90,12 @@ pub struct Connections {
     /// How many per-topic byte counters (*flows*) the open connections have on the heap.
     allocated_flows: usize,
     departed: Departed,
-    tally: Tally,
+    tally: FlowTally,
 }
 
 /// How long responses had to wait for those of earlier requests on the same connection.
 #[derive(Debug)]
-struct Order {
+struct OrderWaits {
     /// When this turn began.
     now: Time,
     waited: Histogram<u64>,
@@ -137,7 +137,7 @@ struct Connection {
     dirty: bool,
     unsent_bytes: usize,
     /// Frames that have been received but not handled yet.
-    backlog: VecDeque<Read>,
+    backlog: VecDeque<ReceivedFrames>,
     /// The sequence number of the request that blocks all later ones until it is answered.
     held_by: Option<u64>,
     throttled_until: Option<Time>,
@@ -164,12 +164,12 @@ impl Connections {
             faults: Vec::new(),
             unsent_bytes: 0,
             traffic: Traffic::default(),
-            order: Order { now: Time(0), waited: durations() },
+            order: OrderWaits { now: Time(0), waited: durations() },
             idle_max,
             next_idle_check: Time(0),
             allocated_flows: 0,
             departed: Departed::default(),
-            tally: Tally::NONE,
+            tally: FlowTally::NONE,
         }
     }
 
@@ -298,7 +298,7 @@ impl Connections {
         if let Some(connection) = self.find(id)
             && !connection.closing
         {
-            connection.backlog.push_back(Read { bytes: frames, at: 0 });
+            connection.backlog.push_back(ReceivedFrames { bytes: frames, at: 0 });
             self.runnable.push(id);
         }
     }
@@ -322,7 +322,7 @@ impl Connections {
 
     /// Takes the oldest received bytes of a connection, if they may be handled now. Whatever is
     /// left of them must be put back.
-    pub(crate) fn take_read(&mut self, id: ConnectionId) -> Option<Read> {
+    pub(crate) fn take_read(&mut self, id: ConnectionId) -> Option<ReceivedFrames> {
         let connection = self.find(id)?;
         if !connection.may_go_on() {
             return None;
@@ -332,7 +332,7 @@ impl Connections {
 
     /// Returns the bytes from `take_read` to the front of the connection's backlog, if they still
     /// have requests that aren't handled.
-    pub fn put_back(&mut self, id: ConnectionId, read: Read) {
+    pub fn put_back(&mut self, id: ConnectionId, read: ReceivedFrames) {
         if read.has_frame()
             && let Some(connection) = self.find(id)
             && !connection.closing
@@ -347,7 +347,7 @@ impl Connections {
     pub fn next_frame(
         &mut self,
         id: ConnectionId,
-        read: &mut Read,
+        read: &mut ReceivedFrames,
     ) -> Option<(RequestId, Range<usize>)> {
         let connection = self.find(id)?;
         if !connection.may_go_on() {
@@ -362,7 +362,7 @@ impl Connections {
 
     /// The range of the next request in the received bytes. The request isn't taken, so it needs no
     /// response yet.
-    pub(crate) fn peek_frame(read: &Read) -> Option<Range<usize>> {
+    pub(crate) fn peek_frame(read: &ReceivedFrames) -> Option<Range<usize>> {
         frame_at(&read.bytes, read.at)
     }
 
@@ -672,7 +672,7 @@ impl Connection {
     }
 
     /// Adds the responses that were waiting for the one that was just added.
-    fn follow_up(&mut self, order: &mut Order) {
+    fn follow_up(&mut self, order: &mut OrderWaits) {
         while let Some(early) = self.early.remove(&self.next_answer) {
             order.waited.saturating_record(order.now.since(early.since).as_nanos() as u64);
             self.take_parts(early.parts);

@@ -12,7 +12,7 @@ use crate::metadata::layout::{Layout, LayoutNode};
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::endpoints::SHARD_IN_HOST;
 use crate::shard::boundary::gossip::{InSync, MembersTold, NodeCatalog, Overview};
-use crate::shard::boundary::message::{Leader, Node, ShardMessage};
+use crate::shard::boundary::message::{Leader, NodeInfo, ShardMessage};
 use crate::shard::boundary::output::Output;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
@@ -40,7 +40,7 @@ pub struct ClusterView {
     addresses: Vec<NodeAddress>,
     /// All nodes that this one has heard of, itself included. A node may be here before the layout
     /// that adds it has arrived, and after it was removed.
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: BTreeMap<NodeId, NodeInfo>,
     /// The racks of the nodes that have one, also of those that this node hasn't heard of.
     racks: BTreeMap<NodeId, String>,
     /// How many shards the nodes had when they were last seen, as far as the layout says.
@@ -84,7 +84,7 @@ impl ClusterView {
     /// The cluster as a node knows it after its start. No group has a known leader yet.
     pub fn new(config: &ShardConfig) -> ClusterView {
         let (endpoints, rack) = (config.endpoints.clone(), config.rack.clone());
-        let own = Node { endpoints, shards: config.shards, rack, is_up: true };
+        let own = NodeInfo { endpoints, shards: config.shards, rack, is_up: true };
         let formed = Layout::formed(config.groups, &config.formed);
         let mut cluster = ClusterView {
             node: config.node,
@@ -175,7 +175,7 @@ impl ClusterView {
     }
 
     /// The addresses, shards and rack of a node, if it is a member of the cluster.
-    pub(crate) fn heard_of(&self, id: NodeId) -> Option<&Node> {
+    pub(crate) fn heard_of(&self, id: NodeId) -> Option<&NodeInfo> {
         let is_member = id == self.node || self.members.contains(&id);
         if is_member { self.nodes.get(&id) } else { None }
     }
@@ -224,7 +224,7 @@ impl ClusterView {
     }
 
     /// Records what is known of a node. Returns whether that is new.
-    pub(crate) fn learn_node(&mut self, id: NodeId, node: Node) -> bool {
+    pub(crate) fn learn_node(&mut self, id: NodeId, node: NodeInfo) -> bool {
         self.racks.insert(id, node.rack.clone());
         self.racks.retain(|_, rack| !rack.is_empty());
         let is_new = self.nodes.insert(id, node.clone()) != Some(node);
@@ -242,7 +242,7 @@ impl ClusterView {
 
     /// Notes that no shard of this node is connected to another node any more. Returns that node's
     /// description.
-    pub fn lost_node(&mut self, id: NodeId) -> Option<Node> {
+    pub fn lost_node(&mut self, id: NodeId) -> Option<NodeInfo> {
         let node = self.nodes.get_mut(&id)?;
         node.is_up = false;
         let node = node.clone();
@@ -302,7 +302,7 @@ impl ClusterView {
         outputs.extend(self.other_shards().map(tell));
     }
 
-    fn own(&self) -> &Node {
+    fn own(&self) -> &NodeInfo {
         self.nodes.get(&self.node).expect("a node knows of itself")
     }
 
@@ -344,8 +344,8 @@ mod tests {
     const FIRST: ListenerId = ListenerId(0);
 
     /// A reachable node that doesn't tell the name of its listener.
-    fn node(id: u32, shards: u16) -> Node {
-        Node {
+    fn node(id: u32, shards: u16) -> NodeInfo {
+        NodeInfo {
             endpoints: Endpoints::unnamed(id.to_string(), 9092),
             shards,
             rack: String::new(),
@@ -442,7 +442,7 @@ mod tests {
         ];
         for (id, endpoints) in (1..).zip(known) {
             let endpoints = Endpoints::new(endpoints).unwrap();
-            cluster.learn_node(NodeId(id), Node { endpoints, ..node(id, 1) });
+            cluster.learn_node(NodeId(id), NodeInfo { endpoints, ..node(id, 1) });
         }
         let told = |listener: u8| {
             let brokers = cluster.brokers(ListenerId(listener));

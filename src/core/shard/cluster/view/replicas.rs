@@ -12,7 +12,7 @@ use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, broker_id};
 
 /// The broker that stands for a node's replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Replica {
+pub(crate) struct ReplicaBroker {
     pub node: NodeId,
     pub broker: i32,
 }
@@ -32,11 +32,11 @@ pub(crate) struct Replicas {
     /// The brokers that will have the partition once any reassignment is over, with the preferred
     /// leader first. The order doesn't depend on which nodes run, since Kafka's tools would take a
     /// changed order for a reassignment.
-    pub planned: Vec<Replica>,
+    pub planned: Vec<ReplicaBroker>,
     /// The voters of the partition's group.
-    pub voters: Vec<Replica>,
+    pub voters: Vec<ReplicaBroker>,
     /// The planned brokers, and then the others that have the records or are getting them.
-    pub all: Vec<Replica>,
+    pub all: Vec<ReplicaBroker>,
     /// The replication factor: the lesser of the present group's numbers of voters and of planned
     /// replicas.
     pub factor: usize,
@@ -54,14 +54,14 @@ impl Replicas {
     /// For a move between two groups on the same brokers, the future leader is returned, which does
     /// get a new copy. The list must not be empty, because Kafka's tool only cancels a reassignment
     /// that adds or removes a replica.
-    pub fn adding(&self) -> impl Iterator<Item = &Replica> {
+    pub fn adding(&self) -> impl Iterator<Item = &ReplicaBroker> {
         let has_same_brokers = self.all.len() == self.planned.len().min(self.voters.len());
         let leader = self.planned.first().filter(|_| self.is_moving && has_same_brokers);
         self.all.iter().filter(|replica| !self.voters.contains(replica)).chain(leader)
     }
 
     /// The brokers that will lose the partition.
-    pub fn removing(&self) -> impl Iterator<Item = &Replica> {
+    pub fn removing(&self) -> impl Iterator<Item = &ReplicaBroker> {
         self.all[self.planned.len()..].iter()
     }
 }
@@ -98,7 +98,7 @@ impl ClusterView {
         catalog: &Catalog,
         key: PartitionKey,
         group: RaftGroupId,
-        target: Option<Vec<Replica>>,
+        target: Option<Vec<ReplicaBroker>>,
         naming: Naming,
     ) -> Replicas {
         let assignment = catalog.assignment(key);
@@ -120,7 +120,7 @@ impl ClusterView {
         group: RaftGroupId,
         assignment: Option<&Assignment>,
         naming: Naming,
-    ) -> Vec<Replica> {
+    ) -> Vec<ReplicaBroker> {
         self.replicas_on(group, self.holders(group).to_vec(), assignment, naming)
     }
 
@@ -134,8 +134,8 @@ impl ClusterView {
         mut nodes: Vec<NodeId>,
         assignment: Option<&Assignment>,
         naming: Naming,
-    ) -> Vec<Replica> {
-        let as_run = |node: NodeId| Replica { node, broker: self.replica_of(group, node) };
+    ) -> Vec<ReplicaBroker> {
+        let as_run = |node: NodeId| ReplicaBroker { node, broker: self.replica_of(group, node) };
         let Some(assignment) = assignment else { return nodes.into_iter().map(as_run).collect() };
         let preferred = self.holders(group).first().copied();
         let leader = self.leading(group).map(|leader| leader.node);
@@ -147,7 +147,7 @@ impl ClusterView {
             let (_, shard) = assignment.shards().find(|(named, _)| *named == node)?;
             let only_follows = ![preferred, leader].contains(&Some(node));
             let fits = naming == Naming::AsAssigned && shard.0 < self.shards_of(node);
-            (only_follows && fits).then(|| Replica { node, broker: broker_id(node, shard) })
+            (only_follows && fits).then(|| ReplicaBroker { node, broker: broker_id(node, shard) })
         };
         nodes.into_iter().map(|node| as_assigned(node).unwrap_or_else(|| as_run(node))).collect()
     }
@@ -179,7 +179,7 @@ impl ClusterView {
         &'a self,
         group: RaftGroupId,
         replicas: &'a Replicas,
-    ) -> impl Iterator<Item = &'a Replica> {
+    ) -> impl Iterator<Item = &'a ReplicaBroker> {
         let voters = replicas.all.iter().filter(|replica| replicas.voters.contains(replica));
         voters.filter(move |replica| self.is_in_sync(group, replica.node))
     }
@@ -188,7 +188,7 @@ impl ClusterView {
     pub(crate) fn offline_replicas<'a>(
         &'a self,
         replicas: &'a Replicas,
-    ) -> impl Iterator<Item = &'a Replica> {
+    ) -> impl Iterator<Item = &'a ReplicaBroker> {
         replicas.all.iter().filter(|replica| !self.runs(replica.node))
     }
 

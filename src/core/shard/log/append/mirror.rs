@@ -6,7 +6,7 @@
 //! a gap.
 
 use super::own::{self, OwnBatch};
-use super::{Fate, NONE, Workspace, arrival_times};
+use super::{BatchFate, NONE, Workspace, arrival_times};
 use crate::metadata::Catalog;
 use crate::shard::log::Log;
 use crate::shard::log::entry::ControlItem;
@@ -18,7 +18,7 @@ use hutong_protocol::kafka::record_batch::{BatchHeader, set_base_offset_and_epoc
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Now;
 
-const MISFIT: Fate = Fate::Refused(ProduceOutcome::Refused(
+const MISFIT: BatchFate = BatchFate::Refused(ProduceOutcome::Refused(
     ErrorCode::OFFSET_OUT_OF_RANGE,
     "the copy ends elsewhere, so another mirror or an earlier request has written to it",
 ));
@@ -32,7 +32,7 @@ pub(super) fn place(
     number: usize,
     catalog: &Catalog,
     now: Now,
-) -> Fate {
+) -> BatchFate {
     let queued = log.queue.get(number);
     let key = queued.key;
     let slot = queued.partition;
@@ -49,7 +49,7 @@ pub(super) fn place(
         if from > partition.log_start() {
             log.control.push(ControlItem::LogStart { partition: key, offset: from, request: None });
         }
-        return Fate::Placed { base_offset: from };
+        return BatchFate::Placed { base_offset: from };
     }
     let fits = match workspace.runs.get(workspace.run_of_slot[slot.0 as usize] as usize) {
         None => partition.log_end() == from,
@@ -71,7 +71,7 @@ pub(super) fn place(
     let epoch_base = log.queue.get(number).epoch_base;
     let copied = OwnBatch::Mirrored { batches: copied_range.slice(FROM_BYTES..), epoch_base };
     workspace.own.insert(at, (index, copied));
-    Fate::Placed { base_offset: from }
+    BatchFate::Placed { base_offset: from }
 }
 
 /// Copies checked batches, and gives them the leader's epoch. Returns their size.

@@ -44,7 +44,7 @@ mod transactions;
 pub struct Workspace {
     /// The decision about each batch at the front of the queue. The batches stay in the queue until
     /// the entry is made, as they are copied from there.
-    fates: Vec<Fate>,
+    fates: Vec<BatchFate>,
     runs: Vec<RunInProgress>,
     lines: Vec<Run>,
     /// For each partition slot, the index of its run in this entry, or `NONE`.
@@ -58,7 +58,7 @@ pub struct Workspace {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Fate {
+enum BatchFate {
     /// The batch goes into the entry at this offset. `next` is the next batch of the same run.
     Append {
         base_offset: Offset,
@@ -259,7 +259,7 @@ fn decide(
                 let to = Destination { partition, gaps, catalog };
                 place(to, workspace, batch, &header, number as u32, now)
             }
-            None => Fate::Refused(ProduceOutcome::UnknownPartition),
+            None => BatchFate::Refused(ProduceOutcome::UnknownPartition),
         };
         workspace.fates.push(fate);
     }
@@ -280,7 +280,7 @@ fn place(
     header: &BatchHeader,
     number: u32,
     now: Now,
-) -> Fate {
+) -> BatchFate {
     let slot = &mut workspace.run_of_slot[batch.partition.0 as usize];
     let base_offset = match *slot {
         NONE => partition.log_end(),
@@ -289,17 +289,17 @@ fn place(
     let sequence = sequence_of(header);
     if let Some(sequence) = sequence {
         if partition.is_in_transaction(sequence.producer_id) && batch.pass.is_none() {
-            return Fate::Refused(transactions::OUTSIDE);
+            return BatchFate::Refused(transactions::OUTSIDE);
         }
         match partition.producers.judge(&sequence) {
             SequenceCheck::Append => {}
-            SequenceCheck::Duplicate(base_offset) => return Fate::Duplicate { base_offset },
+            SequenceCheck::Duplicate(base_offset) => return BatchFate::Duplicate { base_offset },
             SequenceCheck::Gap => {
                 if let Err(outcome) = gaps.judge(batch, sequence, partition, catalog, now.time) {
-                    return Fate::Refused(outcome);
+                    return BatchFate::Refused(outcome);
                 }
             }
-            SequenceCheck::Fenced => return Fate::Refused(ProduceOutcome::Fenced),
+            SequenceCheck::Fenced => return BatchFate::Refused(ProduceOutcome::Fenced),
         }
     }
     // A batch without timestamps counts as old as its entry.
@@ -324,7 +324,7 @@ fn place(
     } else {
         let run = &mut workspace.runs[*slot as usize];
         match workspace.fates.get_mut(run.last as usize) {
-            Some(Fate::Append { next, .. }) => *next = number,
+            Some(BatchFate::Append { next, .. }) => *next = number,
             _ => run.first = number,
         }
         run.last = number;
@@ -336,7 +336,7 @@ fn place(
     if arrival_times::oldest(header) < now.wallclock.0 - PRECISION_MS && !undated {
         arrival_times::note_late(partition, base_offset, workspace, catalog, now.wallclock);
     }
-    Fate::Append { base_offset, next: NONE }
+    BatchFate::Append { base_offset, next: NONE }
 }
 
 /// Builds the entry, and hands it to the journal, Raft and its partitions.
@@ -395,7 +395,9 @@ fn copy_batches(queue: &RequestQueue, workspace: &Workspace, into: &mut [u8], pl
             own = rest;
         }
         let mut number = run.first;
-        while let Some(Fate::Append { base_offset, next }) = workspace.fates.get(number as usize) {
+        while let Some(BatchFate::Append { base_offset, next }) =
+            workspace.fates.get(number as usize)
+        {
             let queued = queue.get(number as usize);
             let records = queue.bytes_of(queued);
             let batch = &mut into[at..at + records.len()];
@@ -458,16 +460,18 @@ fn dequeue_decided(
     let end = log.journal.append_position();
     for fate in &workspace.fates {
         let batch = match fate {
-            Fate::Duplicate { .. } => pop_duplicate(&mut log.queue),
+            BatchFate::Duplicate { .. } => pop_duplicate(&mut log.queue),
             _ => log.queue.pop().expect("it was decided on"),
         };
         log.metrics.queue_stage(now.time.0.saturating_sub(batch.queued_at.0));
         let (base_offset, append_time) = match *fate {
-            Fate::Append { base_offset, .. } if batch.append_time => (base_offset, now.wallclock.0),
-            Fate::Append { base_offset, .. }
-            | Fate::Placed { base_offset }
-            | Fate::Duplicate { base_offset } => (base_offset, -1),
-            Fate::Refused(outcome) => {
+            BatchFate::Append { base_offset, .. } if batch.append_time => {
+                (base_offset, now.wallclock.0)
+            }
+            BatchFate::Append { base_offset, .. }
+            | BatchFate::Placed { base_offset }
+            | BatchFate::Duplicate { base_offset } => (base_offset, -1),
+            BatchFate::Refused(outcome) => {
                 answered(batch, outcome);
                 continue;
             }

@@ -4,13 +4,13 @@
 //! the leader has already ended the markers' transactions. So queued batches of those transactions
 //! are refused, and the batches of a producer's next transaction follow the marker of its last one.
 
-use super::{Destination, Fate, Workspace, own, place};
+use super::{BatchFate, Destination, Workspace, own, place};
 use crate::journal::format::RUN_BYTES;
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::request_queue::QueuedBatch;
 use crate::shard::log::transactions::{Edge, TransactionEnd};
-use crate::transactions::{Ending, Fault, Leader, Outcome};
+use crate::transactions::{Ending, Outcome, TransactionLeader, TransactionRefusal};
 use hutong_protocol::kafka::control_batch::{MARKER_BYTES, Marker};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
@@ -55,29 +55,32 @@ pub(super) fn place_markers(
 /// Checks that a batch of a transaction may be written, and gives it an offset and a run.
 #[inline(never)]
 pub(super) fn place_batch(
-    leader: Option<&mut Leader>,
+    leader: Option<&mut TransactionLeader>,
     to: Destination<'_>,
     workspace: &mut Workspace,
     batch: &QueuedBatch,
     bytes: &[u8],
     number: u32,
     now: Now,
-) -> Fate {
+) -> BatchFate {
     let header = BatchHeader::read(bytes).expect("only batches that were checked are queued");
     let (producer_id, key) = (header.producer_id, batch.key);
     let (Some(leader), Some(pass)) = (leader, batch.pass) else {
         let why = "the leader has changed: send the batch again";
-        return Fate::Refused(ProduceOutcome::Refused(ErrorCode::NOT_LEADER_OR_FOLLOWER, why));
+        return BatchFate::Refused(ProduceOutcome::Refused(ErrorCode::NOT_LEADER_OR_FOLLOWER, why));
     };
     match leader.may_write(producer_id, pass, key) {
         Ok(()) => {}
-        Err(Fault::TooMany) => {
-            return Fate::Refused(ProduceOutcome::Refused(ErrorCode::POLICY_VIOLATION, TOO_WIDE));
+        Err(TransactionRefusal::TooMany) => {
+            return BatchFate::Refused(ProduceOutcome::Refused(
+                ErrorCode::POLICY_VIOLATION,
+                TOO_WIDE,
+            ));
         }
-        Err(_) => return Fate::Refused(ProduceOutcome::Fenced),
+        Err(_) => return BatchFate::Refused(ProduceOutcome::Fenced),
     }
     let fate = place(to, workspace, batch, &header, number, now);
-    if let Fate::Append { base_offset: offset, .. } = fate
+    if let BatchFate::Append { base_offset: offset, .. } = fate
         && leader.wrote(producer_id, key)
     {
         workspace.edges.push(Edge { partition: key, producer_id, offset, end: None });

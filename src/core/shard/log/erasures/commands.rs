@@ -20,7 +20,7 @@ impl Erasures {
         catalog: &Catalog,
         applied: &Applied,
         group: RaftGroupId,
-        moves: &moves::Store,
+        moves: &moves::MoveStore,
     ) {
         if self.seen_version.checked_add(1) != Some(catalog.version)
             || !moves.deadlines().is_empty()
@@ -134,7 +134,7 @@ mod tests {
             (delete(2), true),
         ] {
             let applied = catalog.apply(&command).unwrap();
-            erasures.follow_command(&catalog, &applied, GROUP, &moves::Store::default());
+            erasures.follow_command(&catalog, &applied, GROUP, &moves::MoveStore::default());
             assert_eq!(erasures.seen_version != catalog.version, needs_reading, "{command:?}");
             let mut whole = Erasures { seen_version: catalog.version, ..Erasures::default() };
             whole.read_topics(&catalog, GROUP);

@@ -1,6 +1,6 @@
 //! Tests that each request has the bytes that nodes of other releases know.
 
-use crate::metadata::layout::growth::Room;
+use crate::metadata::layout::growth::JournalRoom;
 use crate::metadata::layout::loads::PartitionLoad;
 use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::endpoints::Endpoints;
@@ -15,7 +15,7 @@ use crate::shard::peers::wire::settled::{CleanedAsked, SettledQuestion};
 use crate::shard::peers::wire::snapshot::{
     InstallProgress, Offer, PartHead, PartOf, ReplicaStatus,
 };
-use crate::shard::peers::wire::{Reach, Request, Route};
+use crate::shard::peers::wire::{Reach, RelayRoute, Request};
 use hutong_protocol::model::ids::{FirstKey, NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
@@ -36,7 +36,7 @@ type Example = (Request<'static>, &'static str);
 fn about_nodes() -> Vec<Example> {
     let refusal = Refusal { is_lost: true, ..Refusal::from("no".to_string()) };
     let mark = CatalogMark { version: 5, access_version: 0xab };
-    let route = Route { group: GROUP, origin: NodeId(3), onward: vec![NodeId(1)] };
+    let route = RelayRoute { group: GROUP, origin: NodeId(3), onward: vec![NodeId(1)] };
     let gossip = Gossip {
         node: NodeId(3),
         age_ms: 7,
@@ -47,7 +47,7 @@ fn about_nodes() -> Vec<Example> {
         shards: 2,
         rack: "a".into(),
         endpoints: Endpoints::unnamed("b", 9),
-        room: Room { by_disk: Some(6), ..Room::FIXED },
+        room: JournalRoom { by_disk: Some(6), ..JournalRoom::FIXED },
         reports: vec![GroupReport { group: GROUP, end: Position(0x4000), bytes: 5 }],
         partitions: vec![PartitionLoad { key: PartitionKey(2), share_ppm: 3, bytes: 4 }],
         space: Some(DiskSpace { total: 9, free: 8 }),

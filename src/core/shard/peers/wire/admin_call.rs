@@ -57,9 +57,9 @@ const SCHEMAS_POINT: u8 = 30;
 /// The first version of the protocol with [`AdminCall::SchemasPoint`].
 pub const SCHEMAS_FROM: u16 = 12;
 
-/// The first version of the protocol with [`Change::CancelRemoval`] and [`AdminCall::LostTopics`],
-/// and whose loads include pinned groups and disk use. Nodes of this version refuse to forget a
-/// node that is still a member of a group.
+/// The first version of the protocol with [`LayoutChange::CancelRemoval`] and
+/// [`AdminCall::LostTopics`], and whose loads include pinned groups and disk use. Nodes of this
+/// version refuse to forget a node that is still a member of a group.
 pub const REMOVALS_FROM: u16 = 12;
 
 /// The message with which `node` refuses to change or back up its cluster, if the cluster's feature
@@ -83,7 +83,7 @@ pub enum AdminCall {
     /// nodes. `level` is the newest level that it can follow.
     Join { cluster_id: String, node: NodeId, level: FeatureLevel },
     /// Changes the cluster's nodes or groups.
-    Change(Change),
+    Change(LayoutChange),
     /// Raises the cluster to this level. Only the leader of group 0 can do that.
     Raise { to: FeatureLevel },
     /// Asks where the partitions of a group end, beginning with the slot `from`.
@@ -114,7 +114,7 @@ pub enum AdminCall {
 
 /// A change of the cluster's nodes or groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum LayoutChange {
     /// Adds a node, or changes its address.
     Add { node: NodeId, host: String, port: u16 },
     /// Removes a node. Its groups move to other nodes.
@@ -154,32 +154,32 @@ pub struct Formation {
     pub level: FeatureLevel,
 }
 
-impl Change {
+impl LayoutChange {
     fn encode(&self, version: u16, out: &mut Vec<u8>) {
         match self {
-            Change::Add { node, host, port } => {
+            LayoutChange::Add { node, host, port } => {
                 put_node(ADD, *node, out);
                 put_text(host, out);
                 out.extend(port.to_le_bytes());
             }
-            Change::Remove { node } => put_node(REMOVE, *node, out),
-            Change::CancelRemoval { node } => put_node(CANCEL_REMOVAL, *node, out),
-            Change::Forget { node } => put_node(FORGET, *node, out),
-            Change::Drain { node, drains } => {
+            LayoutChange::Remove { node } => put_node(REMOVE, *node, out),
+            LayoutChange::CancelRemoval { node } => put_node(CANCEL_REMOVAL, *node, out),
+            LayoutChange::Forget { node } => put_node(FORGET, *node, out),
+            LayoutChange::Drain { node, drains } => {
                 put_node(DRAIN, *node, out);
                 out.push(u8::from(*drains));
             }
-            Change::AddGroups { count, copies } => {
+            LayoutChange::AddGroups { count, copies } => {
                 out.push(ADD_GROUPS);
                 out.extend(count.to_le_bytes());
                 out.extend(copies.to_le_bytes());
             }
-            Change::Transfer { group, to } => {
+            LayoutChange::Transfer { group, to } => {
                 out.push(TRANSFER);
                 out.extend(group.0.to_le_bytes());
                 out.extend(to.0.to_le_bytes());
             }
-            Change::BalanceLoads { epoch, loads } => {
+            LayoutChange::BalanceLoads { epoch, loads } => {
                 out.push(BALANCE_LOADS);
                 out.extend(epoch.to_le_bytes());
                 put_loads(loads, version, out);
@@ -199,28 +199,28 @@ impl Change {
         loads: &Loads,
     ) -> Result<Layout, String> {
         match self {
-            Change::Add { node, host, port } => layout.with_node(*node, host, *port, loads),
-            Change::Remove { node } => layout.without_node(*node, is_up, state_of, loads),
-            Change::CancelRemoval { node } => layout.keeping(*node, is_up, state_of, loads),
-            Change::Forget { node } => layout.forgetting(*node),
-            Change::Drain { node, drains } => layout.draining(*node, *drains, loads),
-            Change::Transfer { group, to } => match layout.preferring(*group, *to) {
+            LayoutChange::Add { node, host, port } => layout.with_node(*node, host, *port, loads),
+            LayoutChange::Remove { node } => layout.without_node(*node, is_up, state_of, loads),
+            LayoutChange::CancelRemoval { node } => layout.keeping(*node, is_up, state_of, loads),
+            LayoutChange::Forget { node } => layout.forgetting(*node),
+            LayoutChange::Drain { node, drains } => layout.draining(*node, *drains, loads),
+            LayoutChange::Transfer { group, to } => match layout.preferring(*group, *to) {
                 Ok(_) if !is_up(*to) => {
                     Err(format!("node {to} can't be reached, so it can't lead Raft group {group}"))
                 }
                 next => next,
             },
-            Change::AddGroups { count, copies } => {
+            LayoutChange::AddGroups { count, copies } => {
                 let copies = match copies {
                     0 => layout.copies_usual(),
                     copies => usize::from(*copies),
                 };
                 layout.with_groups(*count, copies, is_up)
             }
-            Change::BalanceLoads { epoch, .. } if *epoch != layout.epoch => {
+            LayoutChange::BalanceLoads { epoch, .. } if *epoch != layout.epoch => {
                 Err(CatalogError::LayoutChanged.to_string())
             }
-            Change::BalanceLoads { loads, .. } => layout.balanced(is_up, loads),
+            LayoutChange::BalanceLoads { loads, .. } => layout.balanced(is_up, loads),
         }
     }
 }
@@ -231,10 +231,9 @@ impl AdminCall {
         match self {
             AdminCall::Foreign { version } => *version,
             AdminCall::SchemasPoint => SCHEMAS_FROM,
-            AdminCall::LostTopics { .. } | AdminCall::Change(Change::CancelRemoval { .. }) => {
-                REMOVALS_FROM
-            }
-            AdminCall::Change(Change::BalanceLoads { loads, .. })
+            AdminCall::LostTopics { .. }
+            | AdminCall::Change(LayoutChange::CancelRemoval { .. }) => REMOVALS_FROM,
+            AdminCall::Change(LayoutChange::BalanceLoads { loads, .. })
                 if !loads.pinned.is_empty() || !loads.disks.is_empty() =>
             {
                 REMOVALS_FROM
@@ -315,27 +314,30 @@ impl AdminCall {
             },
             RAISE => AdminCall::Raise { to: FeatureLevel(reader.u16()?) },
             STATS => AdminCall::Stats,
-            ADD => AdminCall::Change(Change::Add {
+            ADD => AdminCall::Change(LayoutChange::Add {
                 node: node()?,
                 host: reader.text()?,
                 port: reader.u16()?,
             }),
-            REMOVE => AdminCall::Change(Change::Remove { node: node()? }),
-            FORGET => AdminCall::Change(Change::Forget { node: node()? }),
+            REMOVE => AdminCall::Change(LayoutChange::Remove { node: node()? }),
+            FORGET => AdminCall::Change(LayoutChange::Forget { node: node()? }),
             CANCEL_REMOVAL if version >= REMOVALS_FROM => {
-                AdminCall::Change(Change::CancelRemoval { node: node()? })
+                AdminCall::Change(LayoutChange::CancelRemoval { node: node()? })
             }
             LOST_TOPICS if version >= REMOVALS_FROM => AdminCall::LostTopics { node: node()? },
-            DRAIN => AdminCall::Change(Change::Drain { node: node()?, drains: reader.u8()? != 0 }),
-            ADD_GROUPS => {
-                AdminCall::Change(Change::AddGroups { count: reader.u32()?, copies: reader.u16()? })
+            DRAIN => {
+                AdminCall::Change(LayoutChange::Drain { node: node()?, drains: reader.u8()? != 0 })
             }
+            ADD_GROUPS => AdminCall::Change(LayoutChange::AddGroups {
+                count: reader.u32()?,
+                copies: reader.u16()?,
+            }),
             TRANSFER => {
                 let (group, to) = (RaftGroupId(reader.u32()?), NodeId(reader.u32()?));
-                AdminCall::Change(Change::Transfer { group, to })
+                AdminCall::Change(LayoutChange::Transfer { group, to })
             }
             LOADS => AdminCall::Loads,
-            BALANCE_LOADS => AdminCall::Change(Change::BalanceLoads {
+            BALANCE_LOADS => AdminCall::Change(LayoutChange::BalanceLoads {
                 epoch: reader.u64()?,
                 loads: loads::loads(&mut reader, version)?,
             }),
@@ -417,20 +419,20 @@ mod tests {
         for call in [
             AdminCall::Join { cluster_id: "c".into(), node, level: FeatureLevel(2) },
             AdminCall::Raise { to: FeatureLevel(2) },
-            AdminCall::Change(Change::Add { node, host: "h".into(), port: 9 }),
-            AdminCall::Change(Change::Remove { node }),
-            AdminCall::Change(Change::Forget { node }),
-            AdminCall::Change(Change::CancelRemoval { node }),
+            AdminCall::Change(LayoutChange::Add { node, host: "h".into(), port: 9 }),
+            AdminCall::Change(LayoutChange::Remove { node }),
+            AdminCall::Change(LayoutChange::Forget { node }),
+            AdminCall::Change(LayoutChange::CancelRemoval { node }),
             AdminCall::LostTopics { node },
-            AdminCall::Change(Change::BalanceLoads {
+            AdminCall::Change(LayoutChange::BalanceLoads {
                 epoch: 7,
                 loads: Loads { pinned: [RaftGroupId(1)].into(), ..Loads::default() },
             }),
-            AdminCall::Change(Change::Drain { node, drains: true }),
-            AdminCall::Change(Change::AddGroups { count: 3, copies: 0 }),
-            AdminCall::Change(Change::Transfer { group: RaftGroupId(3), to: node }),
+            AdminCall::Change(LayoutChange::Drain { node, drains: true }),
+            AdminCall::Change(LayoutChange::AddGroups { count: 3, copies: 0 }),
+            AdminCall::Change(LayoutChange::Transfer { group: RaftGroupId(3), to: node }),
             AdminCall::Ends { group: RaftGroupId(3), from: 4096 },
-            AdminCall::Change(Change::BalanceLoads {
+            AdminCall::Change(LayoutChange::BalanceLoads {
                 epoch: 7,
                 loads: Loads::of_groups(vec![Default::default()]),
             }),
@@ -472,13 +474,13 @@ mod tests {
             (
                 7,
                 b"\x02\x04\0\0\0\x01\0h\x09\0",
-                change(Change::Add { node, host: "h".into(), port: 9 }),
+                change(LayoutChange::Add { node, host: "h".into(), port: 9 }),
             ),
-            (7, b"\x03\x04\0\0\0", change(Change::Remove { node })),
-            (7, b"\x04\x04\0\0\0", change(Change::Forget { node })),
-            (7, b"\x05\x04\0\0\0\x01", change(Change::Drain { node, drains: true })),
-            (7, b"\x06\x02\0\0\0\x03\0", change(Change::AddGroups { count: 2, copies: 3 })),
-            (7, b"\x07\x03\0\0\0\x04\0\0\0", change(Change::Transfer { group, to: node })),
+            (7, b"\x03\x04\0\0\0", change(LayoutChange::Remove { node })),
+            (7, b"\x04\x04\0\0\0", change(LayoutChange::Forget { node })),
+            (7, b"\x05\x04\0\0\0\x01", change(LayoutChange::Drain { node, drains: true })),
+            (7, b"\x06\x02\0\0\0\x03\0", change(LayoutChange::AddGroups { count: 2, copies: 3 })),
+            (7, b"\x07\x03\0\0\0\x04\0\0\0", change(LayoutChange::Transfer { group, to: node })),
             (7, b"\x08\x03\0\0\0\x09\0\0\0", AdminCall::Ends { group, from: 9 }),
             (8, b"\x09\x05\0", AdminCall::Raise { to: level }),
             (8, b"\x0a", AdminCall::Stats),
@@ -491,7 +493,7 @@ mod tests {
             (
                 11,
                 b"\x12\x07\0\0\0\0\0\0\0\0\0",
-                change(Change::BalanceLoads { epoch: 7, loads: Loads::default() }),
+                change(LayoutChange::BalanceLoads { epoch: 7, loads: Loads::default() }),
             ),
         ];
         for (stamp, fields, call) in examples {

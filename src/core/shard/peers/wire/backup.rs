@@ -2,7 +2,7 @@
 //! the files of a group, and all shards for their commit indexes, to choose the backup point.
 
 use crate::packs::Span;
-use crate::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
+use crate::shard::boundary::files::{FileIdentity, FileQuestion, GroupFile, Listing};
 use crate::shard::peers::wire::fields::{NotUnderstood, PeerFields, PeerReads};
 use hutong_protocol::limits::FILE_PART_BYTES_MAX;
 use hutong_protocol::model::codec::{
@@ -70,11 +70,11 @@ impl FileQuestion {
 }
 
 /// Appends the identity of a file.
-pub fn put_identity(identity: Identity, out: &mut Vec<u8>) {
+pub fn put_identity(identity: FileIdentity, out: &mut Vec<u8>) {
     out.extend(identity.iter().flat_map(|number| number.to_le_bytes()));
 }
 
-fn identity(reader: &mut PeerFields<'_>) -> Result<Identity, NotUnderstood> {
+fn identity(reader: &mut PeerFields<'_>) -> Result<FileIdentity, NotUnderstood> {
     Ok([reader.u64()?, reader.u64()?, reader.u64()?])
 }
 
@@ -82,7 +82,7 @@ fn identity(reader: &mut PeerFields<'_>) -> Result<Identity, NotUnderstood> {
 ///
 /// # Errors
 /// If the answer is invalid.
-pub fn file_part(bytes: &[u8]) -> Result<(Identity, &[u8]), NotUnderstood> {
+pub fn file_part(bytes: &[u8]) -> Result<(FileIdentity, &[u8]), NotUnderstood> {
     let mut reader = PeerFields::new(bytes);
     Ok((identity(&mut reader)?, reader.rest))
 }

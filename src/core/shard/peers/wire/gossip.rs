@@ -1,6 +1,6 @@
 //! The gossip that each node sends about itself twice a second, and its encoding.
 
-use crate::metadata::layout::growth::Room;
+use crate::metadata::layout::growth::JournalRoom;
 use crate::metadata::layout::loads::PartitionLoad;
 use crate::shard::boundary::endpoints::Endpoints;
 use crate::shard::boundary::gossip::{CatalogMark, GroupReport, InSync};
@@ -33,7 +33,7 @@ pub struct Gossip {
     pub shards: u16,
     pub rack: String,
     pub endpoints: Endpoints,
-    pub room: Room,
+    pub room: JournalRoom,
     /// The sizes of the groups that this node leads.
     pub reports: Vec<GroupReport>,
     /// The busiest partitions of these groups, if the balancer may move partitions.
@@ -59,7 +59,7 @@ impl Gossip {
         out.extend(self.shards.to_le_bytes());
         put_text(&self.rack, out);
         put_endpoints(&self.endpoints, out);
-        let Room { is_fixed, lacks_space, by_disk, by_memory } = self.room;
+        let JournalRoom { is_fixed, lacks_space, by_disk, by_memory } = self.room;
         out.extend([u8::from(is_fixed), u8::from(lacks_space)]);
         for journals in [by_disk, by_memory] {
             out.extend(journals.unwrap_or(NO_LIMIT).to_le_bytes());
@@ -110,11 +110,11 @@ fn in_sync(reader: &mut PeerFields<'_>) -> Result<InSync, NotUnderstood> {
     Ok(InSync { group: reader.group()?, term: reader.term()?, nodes: nodes(reader)? })
 }
 
-fn room(reader: &mut PeerFields<'_>) -> Result<Room, NotUnderstood> {
+fn room(reader: &mut PeerFields<'_>) -> Result<JournalRoom, NotUnderstood> {
     let limit = |journals: u16| (journals != NO_LIMIT).then_some(journals);
     let (is_fixed, lacks_space) = (reader.u8()? != 0, reader.u8()? != 0);
     let (by_disk, by_memory) = (limit(reader.u16()?), limit(reader.u16()?));
-    Ok(Room { is_fixed, lacks_space, by_disk, by_memory })
+    Ok(JournalRoom { is_fixed, lacks_space, by_disk, by_memory })
 }
 
 fn report(reader: &mut PeerFields<'_>) -> Result<GroupReport, NotUnderstood> {

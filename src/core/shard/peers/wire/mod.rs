@@ -135,7 +135,7 @@ pub enum Request<'a> {
     Catalog(CatalogMark),
     /// A request about a group, on its way around a failed link.
     Relay {
-        route: Route,
+        route: RelayRoute,
         request: &'a [u8],
     },
     /// Filler bytes, which show that the link passes packets of the full MTU.
@@ -193,7 +193,7 @@ pub enum Request<'a> {
 
 /// The route of a relayed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Route {
+pub struct RelayRoute {
     /// On each node, the shard of this group handles the request.
     pub group: RaftGroupId,
     pub origin: NodeId,
@@ -202,15 +202,19 @@ pub struct Route {
     pub onward: Vec<NodeId>,
 }
 
-impl Route {
+impl RelayRoute {
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.group.0.to_le_bytes());
         out.extend(self.origin.0.to_le_bytes());
         put_nodes(&self.onward, out);
     }
 
-    fn decode(reader: &mut PeerFields<'_>) -> Result<Route, NotUnderstood> {
-        Ok(Route { group: reader.group()?, origin: NodeId(reader.u32()?), onward: nodes(reader)? })
+    fn decode(reader: &mut PeerFields<'_>) -> Result<RelayRoute, NotUnderstood> {
+        Ok(RelayRoute {
+            group: reader.group()?,
+            origin: NodeId(reader.u32()?),
+            onward: nodes(reader)?,
+        })
     }
 }
 
@@ -397,7 +401,7 @@ impl Request<'_> {
             RequestKind::Gossip => Request::Gossip(Box::new(Gossip::decode(&mut reader)?)),
             RequestKind::Catalog => Request::Catalog(gossip::mark(&mut reader)?),
             RequestKind::Relay => {
-                Request::Relay { route: Route::decode(&mut reader)?, request: reader.rest }
+                Request::Relay { route: RelayRoute::decode(&mut reader)?, request: reader.rest }
             }
             RequestKind::Probe => Request::Probe(rest),
             RequestKind::Mark => Request::Mark { level: FeatureLevel(reader.u16()?) },

@@ -3,7 +3,9 @@
 
 use bytes::Bytes;
 
-use crate::shard::boundary::schemas::{LogAnswer, LogPart, LogRequest, RegistryTopic, Writer};
+use crate::shard::boundary::schemas::{
+    LogAnswer, LogPart, LogRequest, RegistryTopic, SchemasWriter,
+};
 use crate::shard::peers::wire::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
 
 const FIND: u8 = 0;
@@ -20,7 +22,8 @@ const REFUSED: u8 = 6;
 const RETRY: u8 = 7;
 
 /// The writers, by their numbers.
-const WRITERS: [Writer; 3] = [Writer::Registry, Writer::Mirror, Writer::Clients];
+const WRITERS: [SchemasWriter; 3] =
+    [SchemasWriter::Registry, SchemasWriter::Mirror, SchemasWriter::Clients];
 
 impl LogRequest {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -154,7 +157,12 @@ mod tests {
         let batches = Bytes::from_static(b"batches");
         let others = [
             LogAnswer::Found(None),
-            LogAnswer::Read(LogPart { topic: topic(Writer::Mirror), batches, next: 4, end: 9 }),
+            LogAnswer::Read(LogPart {
+                topic: topic(SchemasWriter::Mirror),
+                batches,
+                next: 4,
+                end: 9,
+            }),
             LogAnswer::Appended,
             LogAnswer::Overtaken,
             LogAnswer::NoSpace,

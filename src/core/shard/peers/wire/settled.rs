@@ -14,13 +14,13 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
 /// A range of offsets in a partition.
-pub(crate) type Wanted = (PartitionKey, Range<Offset>);
+pub(crate) type WantedRange = (PartitionKey, Range<Offset>);
 
 /// A question to another member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettledQuestion {
     /// Asks for the batches with these offsets.
-    Records(Vec<Wanted>),
+    Records(Vec<WantedRange>),
     /// Asks how far partitions were compacted some time ago.
     Cleaned(Vec<CleanedAsked>),
 }

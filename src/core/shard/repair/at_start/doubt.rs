@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{DamageAtStart, OtherNode, Repaired, Target, Write, believed, layout};
+use super::{DamageAtStart, OtherNode, Repaired, RepairedFile, Write, believed, layout};
 use crate::journal::format::Entry;
 use crate::journal::source::SegmentSource;
 use crate::journal::tail::DamagedTail;
@@ -85,7 +85,7 @@ impl DamageAtStart {
         self.note_cut(None, write)?;
         // Zeros in its first block make the damaged entry look like one that was never written.
         let (segment, byte) = layout(self.segment_bytes).locate(doubt.tail.position);
-        write(Target::Segment(segment), byte, &[0; ENTRY_ALIGN_BYTES])?;
+        write(RepairedFile::Segment(segment), byte, &[0; ENTRY_ALIGN_BYTES])?;
         Ok(Repaired::Truncated)
     }
 

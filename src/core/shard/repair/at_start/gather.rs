@@ -11,7 +11,7 @@ use crate::shard::peers::wire::repair::NotHeld;
 use hutong_protocol::model::position::Position;
 
 /// A sequence of consecutive entries, each with its position.
-pub(super) type Row = Vec<(Position, Vec<u8>)>;
+pub(super) type EntrySequence = Vec<(Position, Vec<u8>)>;
 
 /// The longest sequence of entries from the beginning of a damaged range that other nodes have
 /// given so far.
@@ -19,7 +19,7 @@ pub(super) type Row = Vec<(Position, Vec<u8>)>;
 pub struct Gathered {
     /// The intact entry that the gathered entries follow.
     behind: Option<Believed>,
-    row: Row,
+    row: EntrySequence,
     has_grown: bool,
 }
 
@@ -36,7 +36,7 @@ impl DamageAtStart {
         &mut self,
         source: &mut dyn SegmentSource,
         other: &mut dyn OtherNode,
-    ) -> Result<Result<Row, NotHeld>, String> {
+    ) -> Result<Result<EntrySequence, NotHeld>, String> {
         let behind = Some(*self.last());
         if self.gathered.behind != behind {
             self.gathered = Gathered { behind, ..Gathered::default() };
@@ -44,7 +44,7 @@ impl DamageAtStart {
         // The entries gathered from other nodes so far may come from a journal that has diverged
         // from this one. So the node that is asked now first gets the chance to fill the damaged
         // range alone.
-        let (mut row, known) = (Row::new(), self.gathered.row.len());
+        let (mut row, known) = (EntrySequence::new(), self.gathered.row.len());
         let mut found = self.extend(*self.last(), &mut row, source, other)?;
         if found.is_err() && row.len() < known {
             row = self.gathered.row.clone();
@@ -61,7 +61,7 @@ impl DamageAtStart {
     pub(super) fn extend(
         &self,
         start: Believed,
-        row: &mut Row,
+        row: &mut EntrySequence,
         source: &mut dyn SegmentSource,
         other: &mut dyn OtherNode,
     ) -> Result<Result<(), NotHeld>, String> {

@@ -6,7 +6,7 @@
 //! Another node's entries may branch off before the stale entry, and chain up to an entry here that
 //! was never truncated. Then those are the entries that this node had last.
 
-use super::gather::Row;
+use super::gather::EntrySequence;
 use super::{Believed, DamageAtStart, OtherNode, Repaired, Write, believed, held};
 use crate::journal::format::Entry;
 use crate::journal::source::SegmentSource;
@@ -29,7 +29,7 @@ impl DamageAtStart {
         if shared == 0 || shared == self.believed.len() {
             return Ok(Repaired::Nothing);
         }
-        let mut row = Row::new();
+        let mut row = EntrySequence::new();
         let leads_up = self.extend(self.believed[shared - 1], &mut row, source, other)?.is_ok();
         // If their term isn't later, the other node's entries may be the ones that were truncated.
         let last =
@@ -75,10 +75,10 @@ impl DamageAtStart {
 mod tests {
     use super::*;
     use crate::journal::recovery::{Chain, JournalFiles, Later, RecoverError, Truncation, recover};
-    use crate::journal::tests::rig::{Disk, GROUP, NODE, Rig, START};
+    use crate::journal::tests::rig::{Disk, GROUP, JournalRig, NODE, START};
     use crate::replica::vote::VoteFile;
     use crate::shard::peers::wire::repair::JournalPlace;
-    use crate::shard::repair::at_start::Target;
+    use crate::shard::repair::at_start::RepairedFile;
     use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
     use hutong_protocol::model::position::{Position, Term};
 
@@ -86,7 +86,7 @@ mod tests {
 
     /// A journal with entries of these terms. Entry n fills disk block n.
     fn journal(terms: &[u64]) -> Disk {
-        let mut rig = Rig::with_segments_of(SEGMENT_BYTES);
+        let mut rig = JournalRig::with_segments_of(SEGMENT_BYTES);
         for term in terms {
             rig.term = Term(*term);
             rig.append_flushed(100);
@@ -103,9 +103,9 @@ mod tests {
     }
 
     /// A node that hasn't opened the group, and so doesn't know what is committed.
-    struct Waiting(Disk);
+    struct UnopenedMember(Disk);
 
-    impl OtherNode for Waiting {
+    impl OtherNode for UnopenedMember {
         fn node(&self) -> NodeId {
             NodeId(1)
         }
@@ -161,12 +161,16 @@ mod tests {
     /// Repairs a journal from another one. The node crashes after this many writes.
     fn repair(disk: &mut Disk, other: &Disk, mut writes: u32) -> Result<Repaired, String> {
         let mut source = disk.clone();
-        examine(disk).repair(&mut source, &mut Waiting(other.clone()), &mut |target, at, bytes| {
-            assert_eq!(target, Target::Segment(SegmentId(0)));
-            writes = writes.checked_sub(1).ok_or("crashed")?;
-            disk.write(SegmentId(0), at, bytes);
-            Ok(())
-        })
+        examine(disk).repair(
+            &mut source,
+            &mut UnopenedMember(other.clone()),
+            &mut |target, at, bytes| {
+                assert_eq!(target, RepairedFile::Segment(SegmentId(0)));
+                writes = writes.checked_sub(1).ok_or("crashed")?;
+                disk.write(SegmentId(0), at, bytes);
+                Ok(())
+            },
+        )
     }
 
     #[test]

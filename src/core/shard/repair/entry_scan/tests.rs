@@ -3,9 +3,11 @@
 use super::*;
 use crate::journal::Appended;
 use crate::journal::recovery::Later;
-use crate::journal::tests::rig::{GROUP, NODE, Rig};
+use crate::journal::tests::rig::{GROUP, JournalRig, NODE};
 use crate::shard::peers::wire::repair::NotHeld;
-use crate::shard::repair::at_start::{Believed, DamageAtStart, OtherNode, Repaired, Target, held};
+use crate::shard::repair::at_start::{
+    Believed, DamageAtStart, OtherNode, Repaired, RepairedFile, held,
+};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId, WriteFor};
 use hutong_protocol::model::position::{LogIndex, Term};
 
@@ -13,10 +15,10 @@ use hutong_protocol::model::position::{LogIndex, Term};
 const SEGMENT_BYTES: u64 = 16 << 10;
 const BLOCK: u64 = ENTRY_ALIGN_BYTES as u64;
 
-impl Rig {
+impl JournalRig {
     /// A journal with one entry for each number, which says how many blocks the entry has.
-    fn of(blocks: &[u64]) -> Rig {
-        let mut rig = Rig::with_segments_of(SEGMENT_BYTES);
+    fn of(blocks: &[u64]) -> JournalRig {
+        let mut rig = JournalRig::with_segments_of(SEGMENT_BYTES);
         for blocks in blocks {
             rig.append_flushed((blocks * BLOCK - 1000) as u32);
         }
@@ -34,7 +36,7 @@ impl Rig {
         at: Position,
         previous_crc: Option<u32>,
         failing: Option<Position>,
-    ) -> Found {
+    ) -> ScanResult {
         let limit = self.journal.flush_position();
         let place = JournalPlace { group: GROUP, at, previous_crc };
         let mut scan = EntryScan::new(place, 2 * ENTRY_ALIGN_BYTES);
@@ -51,21 +53,21 @@ impl Rig {
         }
         match scanned {
             Scanned::Entries { heads, end, .. } => {
-                Found::Entries(heads.iter().map(|head| head.header.index.0).collect(), end)
+                ScanResult::Entries(heads.iter().map(|head| head.header.index.0).collect(), end)
             }
-            Scanned::Bad { says } => Found::Bad(says),
-            Scanned::End => Found::End,
+            Scanned::Bad { says } => ScanResult::Bad(says),
+            Scanned::End => ScanResult::End,
             Scanned::Read { .. } => panic!("it never ends"),
         }
     }
 
     /// The indexes of all entries found by successive scans, and how the last scan ended.
-    fn walk(&mut self, failing: Option<Position>) -> (Vec<u64>, Found) {
+    fn walk(&mut self, failing: Option<Position>) -> (Vec<u64>, ScanResult) {
         let (mut at, mut previous_crc) = (Position(BLOCK), None);
         let mut all = Vec::new();
         loop {
             match self.scan(at, previous_crc, failing) {
-                Found::Entries(indexes, end) => {
+                ScanResult::Entries(indexes, end) => {
                     let last = *indexes.last().expect("there is one") as usize;
                     all.extend(indexes);
                     at = end;
@@ -78,7 +80,7 @@ impl Rig {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Found {
+enum ScanResult {
     Entries(Vec<u64>, Position),
     Bad(Option<Position>),
     End,
@@ -90,8 +92,8 @@ const BLOCKS: &[u64] = &[1, 1, 1, 1, 2, 2, 1, 3, 3, 1, 1, 1, 2];
 
 #[test]
 fn scans_go_from_entry_to_entry_and_over_the_ends_of_segments() {
-    let mut rig = Rig::of(BLOCKS);
-    assert_eq!(rig.walk(None), ((1..=BLOCKS.len() as u64).collect(), Found::End));
+    let mut rig = JournalRig::of(BLOCKS);
+    assert_eq!(rig.walk(None), ((1..=BLOCKS.len() as u64).collect(), ScanResult::End));
 }
 
 #[test]
@@ -101,11 +103,11 @@ fn whatever_has_rotted_of_an_entry_is_found_there_and_nowhere_else() {
         // The bytes to damage: magic, checksum, size, position, previous checksum, and the first
         // and the last byte of the entry's data.
         for byte in [0, 4, 8, 10, 16, 56, 120, last + 119] {
-            let mut rig = Rig::of(BLOCKS);
+            let mut rig = JournalRig::of(BLOCKS);
             rig.rot(entry, byte..byte + 1);
             let (seen, end) = rig.walk(None);
             assert_eq!(seen, (1..=entry as u64).collect::<Vec<_>>(), "entry {entry} byte {byte}");
-            assert!(matches!(end, Found::Bad(_)), "entry {entry} byte {byte}: {end:?}");
+            assert!(matches!(end, ScanResult::Bad(_)), "entry {entry} byte {byte}: {end:?}");
         }
     }
 }
@@ -113,16 +115,16 @@ fn whatever_has_rotted_of_an_entry_is_found_there_and_nowhere_else() {
 #[test]
 fn what_the_disk_can_not_read_is_found_entry_by_entry() {
     for entry in 0..BLOCKS.len() {
-        let mut rig = Rig::of(BLOCKS);
+        let mut rig = JournalRig::of(BLOCKS);
         let (seen, end) = rig.walk(Some(rig.entries[entry].position));
         assert_eq!(seen, (1..=entry as u64).collect::<Vec<_>>(), "entry {entry}");
-        assert_eq!(end, Found::Bad(None), "entry {entry}");
+        assert_eq!(end, ScanResult::Bad(None), "entry {entry}");
     }
 }
 
 #[test]
 fn what_is_left_over_from_before_a_cut_is_not_what_follows() {
-    let mut rig = Rig::of(&[1, 1, 1]);
+    let mut rig = JournalRig::of(&[1, 1, 1]);
     let Appended { position: second, end, .. } = rig.entries[1];
     // Another entry takes the place of the second. The third one still lies after it, whole.
     rig.journal.truncate(second, rig.entries[0].crc);
@@ -132,12 +134,12 @@ fn what_is_left_over_from_before_a_cut_is_not_what_follows() {
     rig.term = Term(2);
     rig.append_flushed(0);
     assert_eq!(rig.entries[1].end, end);
-    assert_eq!(rig.walk(None), (vec![1, 2], Found::End));
+    assert_eq!(rig.walk(None), (vec![1, 2], ScanResult::End));
 }
 
 #[test]
 fn a_segment_stays_while_an_entry_in_it_is_written_again() {
-    let mut rig = Rig::of(BLOCKS);
+    let mut rig = JournalRig::of(BLOCKS);
     let Appended { position, end, .. } = rig.entries[4];
     let whole = rig.read(position, end.0 - position.0);
     rig.rot(4, 200..300);
@@ -154,7 +156,7 @@ fn a_segment_stays_while_an_entry_in_it_is_written_again() {
 }
 
 /// A node that doesn't know whether any entry is committed, and leads no group.
-impl OtherNode for Rig {
+impl OtherNode for JournalRig {
     fn node(&self) -> NodeId {
         NODE
     }
@@ -176,9 +178,9 @@ impl OtherNode for Rig {
 #[test]
 fn at_a_start_the_entry_that_follows_is_put_where_it_lay() {
     for entry in 0..BLOCKS.len() - 1 {
-        let mut rig = Rig::of(BLOCKS);
+        let mut rig = JournalRig::of(BLOCKS);
         rig.rot(entry, 0..ENTRY_ALIGN_BYTES);
-        let mut other = Rig::of(BLOCKS);
+        let mut other = JournalRig::of(BLOCKS);
         let begin = Believed { end: Position(BLOCK), term: Term(1), crc: 0 };
         let before = rig.entries[..entry].iter();
         let before = before.map(|entry| Believed { end: entry.end, term: Term(1), crc: entry.crc });
@@ -197,7 +199,9 @@ fn at_a_start_the_entry_that_follows_is_put_where_it_lay() {
         };
         let mut written = Vec::new();
         let mut write = |target, at, bytes: &[u8]| {
-            let Target::Segment(SegmentId(segment)) = target else { panic!("nothing is cut off") };
+            let RepairedFile::Segment(SegmentId(segment)) = target else {
+                panic!("nothing is cut off")
+            };
             written.push((Position(segment * SEGMENT_BYTES + at), bytes.len() as u64));
             Ok(())
         };

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::dense::jobs::Task;
-use crate::dense::{Job, JobSlot};
+use crate::dense::{DenseJob, JobSlot};
 use crate::shard::boundary::output::Output;
-use crate::shard::peers::wire::settled::Wanted;
-use crate::shard::storage::settle::context::Context;
+use crate::shard::peers::wire::settled::WantedRange;
+use crate::shard::storage::settle::context::SettleContext;
 use crate::shard::storage::settle::lending::lend_cache;
 use crate::shard::storage::settle::pauses::PAUSE;
 use hutong_protocol::model::failure::IoFailure;
@@ -26,7 +26,7 @@ pub(super) enum Proposal {
     /// Make the job that runs in this job slot urgent, since other work waits for it.
     Hurry(JobSlot),
     /// Fetch these records from another member.
-    Fetch(Vec<Wanted>),
+    Fetch(Vec<WantedRange>),
 }
 
 /// A job that hasn't started yet.
@@ -94,10 +94,10 @@ impl JobSlots {
     }
 
     /// Hands a job to the runtime.
-    pub fn start(&mut self, context: &mut Context<'_>, job: NewJob) {
+    pub fn start(&mut self, context: &mut SettleContext<'_>, job: NewJob) {
         let NewJob { task, is_urgent, reads, needs_bytes } = job;
         let memory_bytes = context.config.memory.settle / 4;
-        let mut job = Box::new(Job::new(context.group.log.id, task, is_urgent, memory_bytes));
+        let mut job = Box::new(DenseJob::new(context.group.log.id, task, is_urgent, memory_bytes));
         job.tag_files(context.group.log.journal.cluster_tag);
         job.outranks_producers =
             job.job_slot() == JobSlot::Answer && context.group.catch_up_rates.outrank_producers();
@@ -109,7 +109,7 @@ impl JobSlots {
     }
 
     /// Makes the job in a job slot urgent, if there is one.
-    pub fn hurry(&mut self, context: &mut Context<'_>, job_slot: JobSlot) {
+    pub fn hurry(&mut self, context: &mut SettleContext<'_>, job_slot: JobSlot) {
         if let Some(job) = self.running.get_mut(&job_slot).filter(|job| !job.is_urgent) {
             job.is_urgent = true;
             context.outputs.push_back(Output::HurryJob { group: context.group.log.id, job_slot });

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::dense::cached::{BlockName, CachedBlocks};
-use crate::dense::{Block, Job};
+use crate::dense::{Block, DenseJob};
 use crate::partition::older_runs::CachedRun;
 use crate::shard::log::Log;
-use crate::shard::storage::settle::context::Context;
+use crate::shard::storage::settle::context::SettleContext;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Position;
 
@@ -19,7 +19,7 @@ const RUNS_MAX: usize = 1 << 19;
 /// stall the shard until an election begins.
 const STEPS_MAX: usize = 8;
 
-impl Context<'_> {
+impl SettleContext<'_> {
     /// The position of the first cached record that belongs in the bucket and isn't there yet,
     /// among the partitions in these slots. `None` if none of them uploads its next records.
     pub(crate) fn first_to_upload(&self, slots: Range<usize>) -> Option<Position> {
@@ -36,7 +36,7 @@ impl Context<'_> {
 }
 
 /// Lets a job that is about to start read from the journal cache.
-pub(super) fn lend_cache(log: &mut Log, job: &mut Job, slice_items: usize) {
+pub(super) fn lend_cache(log: &mut Log, job: &mut DenseJob, slice_items: usize) {
     if log.journal.older_start().is_none() {
         return;
     }

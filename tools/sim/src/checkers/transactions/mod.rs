@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::base::{PartitionId, name};
 use crate::checkers::Checker;
 use crate::kafka::{Epoch, Identity, Record, Role, Sender, Source};
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_protocol::model::ids::PartitionKey;
 
 /// All that is known about the transactions of a run.
@@ -76,7 +76,7 @@ impl Transactions {
     }
 
     /// The newest transaction has this batch.
-    pub fn writes(&mut self, partition: PartitionId, by: Producer) {
+    pub fn writes(&mut self, partition: PartitionId, by: BatchProducer) {
         let number = self.all.len() - 1;
         self.unstored.insert((partition, (by.id, by.epoch), by.base_sequence), number);
         self.all[number].unstored.push(partition);

@@ -8,7 +8,7 @@ use crate::clients::application::library::{Library, Surrender};
 use crate::kafka::deliveries::{Attempt, Meaning, Outcome};
 use crate::kafka::{Batch, RecordId, SentBatch, wire};
 use crate::world::World;
-use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_protocol::limits::PRODUCER_BATCHES_REMEMBERED;
 
 /// The mean pause between an error and the next attempt.
@@ -23,7 +23,7 @@ pub struct Queue {
     pub leader: Option<ShardAddress>,
     leader_epoch: i32,
     /// The numbers of the next new batch.
-    next: Producer,
+    next: BatchProducer,
     /// The batches that are neither delivered nor given up, the oldest first.
     held: VecDeque<Held>,
     /// After an error, nothing is sent before this time, nor while a batch is in flight.
@@ -63,7 +63,7 @@ impl Queue {
             partition,
             leader: None,
             leader_epoch: -1,
-            next: Producer { id: producer_id, epoch: 0, base_sequence: 0 },
+            next: BatchProducer { id: producer_id, epoch: 0, base_sequence: 0 },
             held: VecDeque::new(),
             retry_at: None,
             is_recovering: true,

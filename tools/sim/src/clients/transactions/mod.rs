@@ -19,7 +19,7 @@ use crate::kafka::{
     Batch, Gain, Identity, Reaction, RecordId, Reply, Sender, SentBatch, Source, Step, wire,
 };
 use crate::world::World;
-use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, NewRecord, build_timed_batch};
 
 /// In the identities of records, each transaction counts as a producer, from this number on.
 const PRODUCER: u32 = 3_000_000;
@@ -194,7 +194,7 @@ impl Transactor {
         next.sequence += u64::from(count);
         let (sequence, (id, epoch)) =
             (self.sequences.entry(partition).or_default(), self.me.epoch());
-        let producer = Producer { id, epoch, base_sequence: *sequence };
+        let producer = BatchProducer { id, epoch, base_sequence: *sequence };
         *sequence += count as i32;
         world.checks.transactions.writes(partition, producer);
         let timestamp = world.timestamp(0);

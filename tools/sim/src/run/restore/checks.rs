@@ -16,7 +16,7 @@ use crate::run::restore::copy::Restored;
 use crate::world::World;
 use hutong_core::partition::Partition;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
+use hutong_protocol::kafka::record_batch::{BatchProducer, NewRecord, build_timed_batch};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
@@ -184,7 +184,7 @@ impl Writer {
     fn send(&mut self, copy: &mut Restored, target: &Target) -> Result<i64, String> {
         let (sequence, (id, epoch)) =
             (self.sequences.entry(target.key).or_default(), self.me.epoch());
-        let producer = Producer { id, epoch, base_sequence: *sequence };
+        let producer = BatchProducer { id, epoch, base_sequence: *sequence };
         *sequence += 1;
         let record = NewRecord { key: Some(b"four"), value: Some(b"new"), timestamp_delta_ms: 0 };
         let records = build_timed_batch(&[record], copy.now.wallclock.0, producer);

@@ -10,7 +10,7 @@ use crate::disk::Disk;
 use crate::kafka::wire;
 use crate::machine::{config, joined};
 use hutong_core::shard::Shard;
-use hutong_core::shard::boundary::schemas::{SchemaInput, SchemaOutput, Verdict};
+use hutong_core::shard::boundary::schemas::{SchemaInput, SchemaOutput, SchemaVerdict};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::restore::last_node::LastNode;
@@ -98,7 +98,7 @@ impl Restored {
     /// The one client sends no bad record.
     fn pass_checks(&mut self, output: SchemaOutput) {
         let SchemaOutput::Check { number, batches } = output else { return };
-        let verdicts = batches.iter().map(|_| Verdict::Passed).collect();
+        let verdicts = batches.iter().map(|_| SchemaVerdict::Passed).collect();
         self.inputs.push_back(Input::Schemas(Box::new(SchemaInput::Checked { number, verdicts })));
     }
 

@@ -6,16 +6,16 @@
 
 use kafka_protocol::messages::IncrementalAlterConfigsResponse;
 
-use super::{Finding, Purpose, Questions, Subject};
+use super::{Finding, LossesPurpose, Questions, Subject};
 use crate::metadata::{Catalog, Command, Compaction, Topic};
 use crate::shard::api::admin::{Admin, Response};
 use crate::shard::boundary::request_ids::RequestContext;
-use hutong_protocol::kafka::admin_fields::{Cause, Certainty, Loss};
+use hutong_protocol::kafka::admin_fields::{Certainty, Loss, LossCause};
 
 /// An IncrementalAlterConfigs request with `validate_only` that waits for the count of the records
 /// that it would delete.
 #[derive(Debug)]
-pub(in crate::shard::api::admin) struct Count {
+pub(in crate::shard::api::admin) struct LossCount {
     request_context: RequestContext,
     response: IncrementalAlterConfigsResponse,
     commands: Vec<Option<Command>>,
@@ -38,7 +38,7 @@ impl Admin<'_> {
         for topic in after.stored_topics() {
             let Some((old, _)) = before.stored_partition(topic.partitions[0].key) else { continue };
             let threat = match (self.purges(before, old), self.purges(after, topic)) {
-                (false, true) => Some((Cause::InTrash, Subject::AllRecords)),
+                (false, true) => Some((LossCause::InTrash, Subject::AllRecords)),
                 (false, false) => threat((before, old), (after, topic)),
                 (true, _) => None,
             };
@@ -49,10 +49,14 @@ impl Admin<'_> {
             }
             // Compaction leaves offsets without records, and so may the source of a mirror.
             let has_gaps = old.config.compaction.is_some() || old.config.is_mirror;
-            let is_exact = cause != Cause::Compaction && !has_gaps;
+            let is_exact = cause != LossCause::Compaction && !has_gaps;
             losses.push(Loss {
                 topic: self.rights().sees_topic(&topic.name).then(|| topic.name.to_string()),
-                cause: if before.topic_by_id(&topic.id).is_some() { cause } else { Cause::InTrash },
+                cause: if before.topic_by_id(&topic.id).is_some() {
+                    cause
+                } else {
+                    LossCause::InTrash
+                },
                 records: 0,
                 certainty: if is_exact { Certainty::Exact } else { Certainty::AtMost },
             });
@@ -60,12 +64,12 @@ impl Admin<'_> {
         self.connections.hold(request_context.id);
         self.inquire(
             questions,
-            Purpose::Count(Count { request_context, response, commands, losses }),
+            LossesPurpose::Count(LossCount { request_context, response, commands, losses }),
         );
     }
 
-    pub(super) fn tell_count(&mut self, count: Count, findings: Vec<Finding>) {
-        let Count { request_context, mut response, commands, mut losses } = count;
+    pub(super) fn tell_count(&mut self, count: LossCount, findings: Vec<Finding>) {
+        let LossCount { request_context, mut response, commands, mut losses } = count;
         for Finding { part, figure, .. } in findings {
             let loss = &mut losses[part];
             loss.records += figure.map_or(0, |figure| figure.value as u64);
@@ -84,15 +88,18 @@ impl Admin<'_> {
 
 /// The cause for which a topic could lose records after a change, and the figure to ask its Raft
 /// groups for. `None` if it can't lose any.
-fn threat(before: (&Catalog, &Topic), after: (&Catalog, &Topic)) -> Option<(Cause, Subject)> {
+fn threat(before: (&Catalog, &Topic), after: (&Catalog, &Topic)) -> Option<(LossCause, Subject)> {
     let ((catalog, topic), old) = (after, before.1.config.compaction);
     let rules = [before.0.retention_rules(before.1), catalog.retention_rules(topic)];
     // Compaction only counts as the cause if it can remove a record before retention deletes it
     // anyway.
     let is_ahead = |new: &Compaction| rules[1].limit.ms.is_none_or(|ms| new.min_lag_ms < ms);
     if topic.config.compaction.filter(is_ahead).is_some_and(|new| new.may_keep_less_than(old)) {
-        return Some((Cause::Compaction, Subject::AllRecords));
+        return Some((LossCause::Compaction, Subject::AllRecords));
     }
     let [old, new] = rules;
-    before.0.may_keep_less(topic, old, new).then_some((Cause::Retention, Subject::Expiring(rules)))
+    before
+        .0
+        .may_keep_less(topic, old, new)
+        .then_some((LossCause::Retention, Subject::Expiring(rules)))
 }

@@ -9,7 +9,7 @@ use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::api::admin::Admin;
 use crate::shard::log::Log;
-use crate::shard::log::retention::Stored;
+use crate::shard::log::retention::RetainedPartition;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Wallclock};
 
@@ -23,7 +23,7 @@ impl Admin<'_> {
         [before, after]: [RetentionRules; 2],
     ) -> Option<Figure> {
         let (catalog, clock) = (&self.control.catalog, &self.read_barrier.clock);
-        let stored = Stored::of(log, partition, catalog)?;
+        let stored = RetainedPartition::of(log, partition, catalog)?;
         let then = self.next_retention();
         let start_under = |rules: RetentionRules| {
             let ago = |ms| clock.expired_before(then, ms, &stored, rules);

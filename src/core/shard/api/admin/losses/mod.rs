@@ -48,7 +48,7 @@ pub(crate) struct Inquiries {
     waiting: BTreeMap<u64, Inquiry>,
     /// The unanswered questions by number, with their deadlines. All have the same timeout, so the
     /// first one is due first.
-    questions: BTreeMap<u64, (Time, Asker)>,
+    questions: BTreeMap<u64, (Time, LossesAsker)>,
     /// The number of the next inquiry or question. None is used again.
     next: u64,
 }
@@ -88,15 +88,15 @@ pub(super) struct Figure {
 
 /// The work that continues once all Raft groups have answered.
 #[derive(Debug)]
-pub(super) enum Purpose {
+pub(super) enum LossesPurpose {
     Resets(Replacement),
-    Count(count::Count),
+    Count(count::LossCount),
     QueueStarts(queue_starts::OldStarts),
 }
 
 #[derive(Debug)]
 struct Inquiry {
-    purpose: Purpose,
+    purpose: LossesPurpose,
     findings: Vec<Finding>,
     /// How many answers are still to come.
     missing: usize,
@@ -104,25 +104,25 @@ struct Inquiry {
 
 /// The receiver of the answer to a question.
 #[derive(Debug)]
-enum Asker {
+enum LossesAsker {
     /// An inquiry on this shard.
     Inquiry { number: u64, part: usize, partitions: Vec<PartitionKey> },
     /// Another shard of this node, which knows the question by this number.
     Shard { shard: ShardId, number: u64 },
 }
 
-struct Question {
+struct LossesQuestion {
     group: RaftGroupId,
     subject: Subject,
     partitions: Vec<PartitionKey>,
 }
 
 /// A Raft group's figures for the partitions in a question. `None` if it can't tell.
-type Answer = Option<Vec<(PartitionKey, Figure)>>;
+type LossesAnswer = Option<Vec<(PartitionKey, Figure)>>;
 
 impl Admin<'_> {
     /// Asks the questions, and goes on with `purpose` after the last answer.
-    pub(super) fn inquire(&mut self, questions: Questions, purpose: Purpose) {
+    pub(super) fn inquire(&mut self, questions: Questions, purpose: LossesPurpose) {
         if questions.is_empty() {
             return self.conclude(purpose, Vec::new());
         }
@@ -130,16 +130,16 @@ impl Admin<'_> {
         let inquiry = Inquiry { purpose, findings: Vec::new(), missing: questions.len() };
         self.requests.losses.waiting.insert(number, inquiry);
         for ((part, group, subject), partitions) in questions {
-            let asker = Asker::Inquiry { number, part, partitions: partitions.clone() };
-            self.ask_of_losses(asker, &Question { group, subject, partitions });
+            let asker = LossesAsker::Inquiry { number, part, partitions: partitions.clone() };
+            self.ask_of_losses(asker, &LossesQuestion { group, subject, partitions });
         }
     }
 
     /// Handles a question from another shard of this node about a Raft group that runs on this
     /// shard.
     pub(crate) fn tell_shard_of_losses(&mut self, shard: ShardId, number: u64, question: &[u8]) {
-        let asker = Asker::Shard { shard, number };
-        match Question::decode(question) {
+        let asker = LossesAsker::Shard { shard, number };
+        match LossesQuestion::decode(question) {
             Ok(question) => self.ask_of_losses(asker, &question),
             Err(_) => self.pass_on(asker, None),
         }
@@ -147,7 +147,7 @@ impl Admin<'_> {
 
     /// Answers a question from another node, which believes that this shard leads the Raft group.
     pub(crate) fn tell_node_of_losses(&mut self, question: &[u8], reply: ReplyTo) {
-        let answer = Question::decode(question).ok().and_then(|it| self.own_answer(&it));
+        let answer = LossesQuestion::decode(question).ok().and_then(|it| self.own_answer(&it));
         self.peers.answer(reply, |out| out.extend(encode_answer(&answer)));
     }
 
@@ -170,7 +170,7 @@ impl Admin<'_> {
 
     /// Answers a question from this shard's replica, or forwards it to the shard that runs its Raft
     /// group or to the group's leader.
-    fn ask_of_losses(&mut self, asker: Asker, question: &Question) {
+    fn ask_of_losses(&mut self, asker: LossesAsker, question: &LossesQuestion) {
         let group = question.group;
         let to = shard_of_group(group, self.config.shards);
         let number = self.requests.losses.number();
@@ -191,7 +191,7 @@ impl Admin<'_> {
     }
 
     /// The answer of this shard's replica of a group.
-    fn own_answer(&self, question: &Question) -> Answer {
+    fn own_answer(&self, question: &LossesQuestion) -> LossesAnswer {
         let log = &self.groups.get(question.group).filter(|group| group.is_current())?.log;
         let keys = question.partitions.iter().copied();
         // Don't answer if the catalog lacks one of the partitions. It may have moved to another
@@ -221,10 +221,10 @@ impl Admin<'_> {
 
     /// Passes an answer to the shard or the inquiry that has asked. An inquiry ends with its last
     /// answer.
-    fn pass_on(&mut self, asker: Asker, answer: Answer) {
+    fn pass_on(&mut self, asker: LossesAsker, answer: LossesAnswer) {
         let (number, part, partitions) = match asker {
-            Asker::Inquiry { number, part, partitions } => (number, part, partitions),
-            Asker::Shard { shard: to, number } => {
+            LossesAsker::Inquiry { number, part, partitions } => (number, part, partitions),
+            LossesAsker::Shard { shard: to, number } => {
                 let answer = encode_answer(&answer).into();
                 let message = ShardMessage::Losses { number, answer };
                 return self.outputs.push_back(Output::SendShard { to, message });
@@ -245,11 +245,11 @@ impl Admin<'_> {
         }
     }
 
-    fn conclude(&mut self, purpose: Purpose, findings: Vec<Finding>) {
+    fn conclude(&mut self, purpose: LossesPurpose, findings: Vec<Finding>) {
         match purpose {
-            Purpose::Resets(replacement) => self.run_unless_found(replacement, findings),
-            Purpose::Count(count) => self.tell_count(count, findings),
-            Purpose::QueueStarts(starts) => self.audit_starts(starts, findings),
+            LossesPurpose::Resets(replacement) => self.run_unless_found(replacement, findings),
+            LossesPurpose::Count(count) => self.tell_count(count, findings),
+            LossesPurpose::QueueStarts(starts) => self.audit_starts(starts, findings),
         }
     }
 }
@@ -267,7 +267,7 @@ impl Inquiries {
     }
 }
 
-impl Question {
+impl LossesQuestion {
     fn encode(&self) -> Bytes {
         let mut out = self.group.0.to_le_bytes().to_vec();
         match self.subject {
@@ -285,7 +285,7 @@ impl Question {
         out.into()
     }
 
-    fn decode(bytes: &[u8]) -> Result<Question, DecodeError> {
+    fn decode(bytes: &[u8]) -> Result<LossesQuestion, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let group = RaftGroupId(reader.u32()?);
         let subject = match reader.u8()? {
@@ -302,11 +302,11 @@ impl Question {
             tag => return Err(DecodeError::UnknownTag { what: "subject of a question", tag }),
         };
         let partitions = read_list(reader, PARTITIONS_MAX, |it| it.u32().map(PartitionKey))?;
-        Ok(Question { group, subject, partitions })
+        Ok(LossesQuestion { group, subject, partitions })
     }
 }
 
-fn encode_answer(answer: &Answer) -> Vec<u8> {
+fn encode_answer(answer: &LossesAnswer) -> Vec<u8> {
     let mut out = Vec::new();
     if let Some(figures) = answer {
         put_list(&mut out, figures, |out, (key, figure)| {
@@ -318,7 +318,7 @@ fn encode_answer(answer: &Answer) -> Vec<u8> {
     out
 }
 
-fn decode_answer(bytes: &[u8]) -> Answer {
+fn decode_answer(bytes: &[u8]) -> LossesAnswer {
     let figures = read_list(&mut Reader::new(bytes), PARTITIONS_MAX, |reader| {
         let key = PartitionKey(reader.u32()?);
         Ok((key, Figure { value: reader.i64()?, is_bound: reader.boolean()? }))

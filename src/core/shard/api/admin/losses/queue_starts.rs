@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Finding, Purpose, Questions, Subject};
+use super::{Finding, LossesPurpose, Questions, Subject};
 use crate::metadata::{Command, ShareChange};
 use crate::shard::api::admin::Admin;
 use crate::shard::boundary::output::Output;
@@ -52,7 +52,7 @@ impl Admin<'_> {
         if !starts.is_empty() {
             let action = format!("note the offsets of share group {id} before a change");
             let event = AuditEvent { action, ..author.clone() };
-            self.inquire(questions, Purpose::QueueStarts(OldStarts { event, starts }));
+            self.inquire(questions, LossesPurpose::QueueStarts(OldStarts { event, starts }));
         }
     }
 

@@ -1,6 +1,6 @@
 //! How a member takes part in elections while it installs a snapshot.
 
-use super::{InstallWork, Stage};
+use super::{InstallStage, InstallWork};
 use crate::replica::Incoming;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::time::Time;
@@ -17,7 +17,7 @@ impl RaftGroup {
         // The member only votes while the in-progress file on disk says that its journal is
         // discarded. A restart also uses the vote file to tell whether the journal has lost
         // entries, so the vote file must not be written at other times.
-        let may_write = install.marked && install.stage != Stage::Finishing;
+        let may_write = install.marked && install.stage != InstallStage::Finishing;
         let takes_part = !self.following.is_closed() && !self.following.is_withdrawn();
         if may_write
             && takes_part

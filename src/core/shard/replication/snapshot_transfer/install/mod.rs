@@ -81,7 +81,7 @@ pub(crate) struct WholeSnapshot {
 /// The state of a member that waits for a snapshot, or installs one.
 #[derive(Debug, Default)]
 pub struct SnapshotInstall {
-    stage: Stage,
+    stage: InstallStage,
     /// Whether the in-progress file is on disk, which says that the member has discarded its
     /// journal.
     marked: bool,
@@ -95,7 +95,7 @@ pub struct SnapshotInstall {
     /// The last entry that has arrived. Its index is 0 if there is none yet.
     last: Chain,
     /// Parts that have arrived but find no room in the journal yet.
-    waiting: VecDeque<Piece>,
+    waiting: VecDeque<ReceivedEntries>,
     waiting_bytes: usize,
     /// Parts that are in the journal, and are answered once they are on disk.
     unanswered: VecDeque<UnansweredPart>,
@@ -121,7 +121,7 @@ pub struct SnapshotInstall {
 
 /// The event for which a member that receives a snapshot waits next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Stage {
+enum InstallStage {
     /// The member waits for the leader to offer a snapshot.
     #[default]
     Waiting,
@@ -147,7 +147,7 @@ struct Offered {
 
 /// Consecutive intact entries within one segment.
 #[derive(Debug)]
-struct Piece {
+struct ReceivedEntries {
     at: Position,
     bytes: Bytes,
     /// The last entry in this part of the snapshot.
@@ -227,7 +227,8 @@ impl RaftGroup {
     /// discarded may hold the last intact copy of an entry. So other nodes can ask for their
     /// entries until a snapshot is offered.
     pub(crate) fn held_end(&self) -> Position {
-        let waiting = self.install.as_ref().filter(|install| install.stage == Stage::Waiting);
+        let waiting =
+            self.install.as_ref().filter(|install| install.stage == InstallStage::Waiting);
         match waiting.and_then(|install| install.leftovers.last()) {
             Some(last) => Position((last.0 + 1) * self.log.journal.segment_bytes()),
             None => self.log.journal.flush_position(),
@@ -251,7 +252,7 @@ impl RaftGroup {
         }
         let Some(install) = &self.install else { return ReplicaStatus::Reaches(self.reach()) };
         match (install.stage, install.offer()) {
-            (Stage::Taking | Stage::Finishing, Some(offer)) => {
+            (InstallStage::Taking | InstallStage::Finishing, Some(offer)) => {
                 ReplicaStatus::Installing(InstallProgress {
                     offer,
                     checkpoint: install.checkpoint.len() as u64,
@@ -282,7 +283,7 @@ impl RaftGroup {
             // An offer from an earlier term is refused, since its leader may lack entries that a
             // later leader had acknowledged here.
             Some(install) => {
-                install.stage != Stage::Finishing
+                install.stage != InstallStage::Finishing
                     && offer.term >= self.log.replica.term()
                     && offer.until.index >= install.published
             }
@@ -310,8 +311,8 @@ impl RaftGroup {
         }
         let install = self.install.get_or_insert_default();
         install.drop_parts();
-        if install.stage != Stage::Marking {
-            install.stage = Stage::Resting;
+        if install.stage != InstallStage::Marking {
+            install.stage = InstallStage::Resting;
         }
         // If this replica doesn't know the last entry of the journal that it has discarded, it
         // takes the offered snapshot's last entry for it. That is safe, since the leader chose the
@@ -343,7 +344,7 @@ impl RaftGroup {
         let install = self.install_mut();
         let from = install.offered.map(|offered| offered.from);
         install.drop_parts();
-        install.stage = Stage::Waiting;
+        install.stage = InstallStage::Waiting;
         let from = from.map_or("a node".into(), |from| format!("node {from}"));
         let line = format!("the snapshot of {from} can't be used, and is asked for again: {why}");
         InstallWork::Note(LogLevel::Warn, line)
@@ -353,9 +354,9 @@ impl RaftGroup {
     pub fn advance_install(&mut self, now: Time) -> Vec<InstallWork> {
         let mut work = Vec::new();
         match self.install_mut().stage {
-            Stage::Waiting | Stage::Marking | Stage::Finishing => {}
-            Stage::Resting => self.rest(now, &mut work),
-            Stage::Taking => self.take(now, &mut work),
+            InstallStage::Waiting | InstallStage::Marking | InstallStage::Finishing => {}
+            InstallStage::Resting => self.rest(now, &mut work),
+            InstallStage::Taking => self.take(now, &mut work),
         }
         self.vote(&mut work);
         self.watch_room(now, &mut work);
@@ -412,7 +413,7 @@ impl RaftGroup {
             return self.clear(now, work);
         }
         let install = self.install_mut();
-        install.stage = Stage::Marking;
+        install.stage = InstallStage::Marking;
         let discarded = install.discarded;
         self.log.checkpoint.begin();
         let mut bytes = in_progress_file(self.log.id, discarded.map(|entry| entry.index));
@@ -429,12 +430,12 @@ impl RaftGroup {
         let segment_bytes = self.log.journal.segment_bytes();
         let install = self.install_mut();
         let Some(offered) = &mut install.offered else {
-            install.stage = Stage::Waiting;
+            install.stage = InstallStage::Waiting;
             return;
         };
         let Offer { start, until, .. } = offered.offer;
         install.answers.extend(offered.reply.take());
-        install.stage = Stage::Taking;
+        install.stage = InstallStage::Taking;
         install.heard = now;
         install.last.end = start;
         let leftovers = std::mem::take(&mut install.leftovers);
@@ -475,7 +476,7 @@ impl RaftGroup {
         // journal with it, and it still describes the old journal.
         if may_finish && self.log.note_flushed_first() {
             let install = self.install_mut();
-            install.stage = Stage::Finishing;
+            install.stage = InstallStage::Finishing;
             let bytes = Bytes::copy_from_slice(&install.checkpoint);
             self.log.checkpoint.begin();
             work.push(InstallWork::WriteCheckpoint { position: until, bytes });
@@ -496,15 +497,15 @@ impl RaftGroup {
         }
         let install = self.install_mut();
         match (install.stage, result) {
-            (Stage::Finishing, Ok(())) => work.push(InstallWork::Installed),
-            (Stage::Marking, Ok(())) => {
+            (InstallStage::Finishing, Ok(())) => work.push(InstallWork::Installed),
+            (InstallStage::Marking, Ok(())) => {
                 install.marked = true;
-                install.stage = Stage::Resting;
+                install.stage = InstallStage::Resting;
             }
-            (stage @ (Stage::Marking | Stage::Finishing), Err(failure)) => {
+            (stage @ (InstallStage::Marking | InstallStage::Finishing), Err(failure)) => {
                 install.stage = match stage {
-                    Stage::Finishing => Stage::Taking,
-                    _ => Stage::Resting,
+                    InstallStage::Finishing => InstallStage::Taking,
+                    _ => InstallStage::Resting,
                 };
                 if install.retry.is_none() {
                     let line = format!(
@@ -516,7 +517,7 @@ impl RaftGroup {
                 install.retry = Some(now + WRITE_RETRY);
             }
             // This checkpoint's write was begun before the member started to receive a snapshot.
-            (Stage::Waiting | Stage::Resting | Stage::Taking, _) => {}
+            (InstallStage::Waiting | InstallStage::Resting | InstallStage::Taking, _) => {}
         }
         work
     }
@@ -528,9 +529,9 @@ impl RaftGroup {
         let install = self.install.as_mut()?;
         let lacks = !install.has_journal() || self.log.settled.may_lack;
         let is_idle = match install.stage {
-            Stage::Waiting => true,
-            Stage::Taking => install.waiting.is_empty() && lacks && at_rest,
-            Stage::Resting | Stage::Marking | Stage::Finishing => false,
+            InstallStage::Waiting => true,
+            InstallStage::Taking => install.waiting.is_empty() && lacks && at_rest,
+            InstallStage::Resting | InstallStage::Marking | InstallStage::Finishing => false,
         };
         let is_due = install.heard == Time(0) || now.since(install.heard) >= NUDGE_INTERVAL;
         if !is_idle || !is_due {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{InstallWork, Piece, Stage, UnansweredPart};
+use super::{InstallStage, InstallWork, ReceivedEntries, UnansweredPart};
 use crate::journal::buffer::Buffer;
 use crate::journal::format::EntryHead;
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -26,7 +26,7 @@ impl RaftGroup {
     ) -> Vec<InstallWork> {
         let is_closed = self.following.is_closed();
         let offer = self.install.as_ref().and_then(|install| match install.stage {
-            Stage::Taking => install.offer(),
+            InstallStage::Taking => install.offer(),
             _ => None,
         });
         let offer = offer.filter(|offer| offer.until.index == head.snapshot && !is_closed);
@@ -119,7 +119,7 @@ impl RaftGroup {
         let install = self.install_mut();
         install.last = last;
         install.waiting_bytes += bytes.len();
-        install.waiting.push_back(Piece { at, bytes, last, reply });
+        install.waiting.push_back(ReceivedEntries { at, bytes, last, reply });
         Ok(true)
     }
 

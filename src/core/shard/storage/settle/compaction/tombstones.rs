@@ -15,7 +15,7 @@ use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::wire::settled::{CleanedAsked, SettledAnswer, SettledQuestion};
-use crate::shard::storage::settle::context::{Allowed, Context};
+use crate::shard::storage::settle::context::{Allowed, SettleContext};
 use crate::shard::storage::settle::pauses::PAUSE;
 use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
@@ -29,7 +29,7 @@ const ANSWER_LIFE: Duration = Duration::from_secs(15);
 #[derive(Debug, Default)]
 pub(in crate::shard::storage::settle) struct Tombstones {
     next_question: Time,
-    answers: BTreeMap<NodeId, Answer>,
+    answers: BTreeMap<NodeId, MemberAnswer>,
     /// For each partition, the offset up to which this node must compact it, so that other replicas
     /// can drop their tombstones.
     needed_by_others: BTreeMap<PartitionKey, Offset>,
@@ -37,7 +37,7 @@ pub(in crate::shard::storage::settle) struct Tombstones {
 
 /// The last answer of another member.
 #[derive(Debug)]
-struct Answer {
+struct MemberAnswer {
     heard_at: Time,
     /// For each partition, the offset before which the member's tombstones are ripe.
     ripe_before: BTreeMap<PartitionKey, Offset>,
@@ -53,13 +53,14 @@ impl Tombstones {
     /// there is a tombstone before it.
     pub fn droppable_before(
         &self,
-        context: &Context<'_>,
+        context: &SettleContext<'_>,
         partition: &Partition,
         rules: &Compaction,
     ) -> Option<Offset> {
         let mut ripe = ripe_here(context, partition, rules)?;
         for member in context.other_members() {
-            let is_fresh = |answer: &&Answer| context.now.time.since(answer.heard_at) < ANSWER_LIFE;
+            let is_fresh =
+                |answer: &&MemberAnswer| context.now.time.since(answer.heard_at) < ANSWER_LIFE;
             let answer = self.answers.get(&member).filter(is_fresh)?;
             ripe.end = ripe.end.min(*answer.ripe_before.get(&partition.key)?);
         }
@@ -68,7 +69,7 @@ impl Tombstones {
 
     /// Asks the Raft group's other members whether they, too, are ready to drop the tombstones that
     /// `questions` name.
-    pub fn ask(&mut self, context: &mut Context<'_>, mut questions: Vec<CleanedAsked>) {
+    pub fn ask(&mut self, context: &mut SettleContext<'_>, mut questions: Vec<CleanedAsked>) {
         if context.now.time < self.next_question {
             return;
         }
@@ -88,7 +89,12 @@ impl Tombstones {
 
     /// Tells another replica before which offsets this node is ready to drop tombstones. This node
     /// then compacts as far as the asker has, whatever `min.cleanable.dirty.ratio` says.
-    pub fn answer(&mut self, context: &mut Context<'_>, asked: &[CleanedAsked], reply: ReplyTo) {
+    pub fn answer(
+        &mut self,
+        context: &mut SettleContext<'_>,
+        asked: &[CleanedAsked],
+        reply: ReplyTo,
+    ) {
         let is_sure = context.allowed == Allowed::Compaction && context.group.is_current();
         let mut answers = Vec::new();
         for &CleanedAsked { key, until, age_ms } in asked.iter().filter(|_| is_sure) {
@@ -109,12 +115,12 @@ impl Tombstones {
     /// ready to drop tombstones.
     pub fn on_answer(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut SettleContext<'_>,
         from: NodeId,
         ripe_before: Vec<(PartitionKey, Offset)>,
     ) {
         let ripe_before = ripe_before.into_iter().collect();
-        self.answers.insert(from, Answer { heard_at: context.now.time, ripe_before });
+        self.answers.insert(from, MemberAnswer { heard_at: context.now.time, ripe_before });
         context.group.log.settled.plan_now();
     }
 }
@@ -122,7 +128,7 @@ impl Tombstones {
 /// The offsets in which this node is ready to drop a partition's tombstones, from its first
 /// tombstone on. `None` if the first tombstone must still stay.
 pub(super) fn ripe_here(
-    context: &Context<'_>,
+    context: &SettleContext<'_>,
     partition: &Partition,
     rules: &Compaction,
 ) -> Option<Range<Offset>> {
@@ -142,7 +148,7 @@ pub(super) fn ripe_here(
 /// No tombstone may be dropped while the partition moves. A node only sends values to the copy once
 /// it knows of the move. So it has never agreed to drop the tombstones of those values, and the
 /// copy gets these tombstones, too.
-fn ripe_before(context: &Context<'_>, partition: &Partition, age_ms: i64) -> Offset {
+fn ripe_before(context: &SettleContext<'_>, partition: &Partition, age_ms: i64) -> Offset {
     if context.catalog.move_from(partition.key).is_some() {
         return Offset(0);
     }
@@ -154,7 +160,7 @@ fn ripe_before(context: &Context<'_>, partition: &Partition, age_ms: i64) -> Off
 /// The offset up to which a partition was compacted `age_ms` before the time of the shard's barrier
 /// proof. It is 0 without such a proof.
 pub(in crate::shard::storage::settle) fn cleaned_ago(
-    context: &Context<'_>,
+    context: &SettleContext<'_>,
     key: PartitionKey,
     age_ms: i64,
 ) -> Offset {
@@ -166,7 +172,7 @@ pub(in crate::shard::storage::settle) fn cleaned_ago(
 /// Whether a new checkpoint would let this node or another replica drop more tombstones. Only the
 /// partitions at the indexes `slots` of the Raft group's table are considered.
 pub(in crate::shard::storage::settle) fn await_checkpoint(
-    context: &Context<'_>,
+    context: &SettleContext<'_>,
     slots: Range<usize>,
 ) -> bool {
     let log = &context.group.log;
@@ -183,7 +189,7 @@ pub(in crate::shard::storage::settle) fn await_checkpoint(
 /// Builds the question whether the other replicas are ready to drop a partition's tombstones.
 /// `None` unless this node is ready to drop some itself.
 pub(in crate::shard::storage::settle) fn question(
-    context: &Context<'_>,
+    context: &SettleContext<'_>,
     key: PartitionKey,
 ) -> Option<CleanedAsked> {
     let log = &context.group.log;

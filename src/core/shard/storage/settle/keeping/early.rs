@@ -12,7 +12,7 @@ use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::storage::settle::ages::{Ages, prune};
-use crate::shard::storage::settle::context::Context;
+use crate::shard::storage::settle::context::SettleContext;
 use crate::shard::storage::settle::pauses::PAUSE;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{LogIndex, Offset};
@@ -21,7 +21,7 @@ use hutong_protocol::model::time::{Now, Time};
 /// How long the compacted partitions of a group have waited for a settle job.
 #[derive(Debug, Default)]
 pub(super) struct EarlyJobs {
-    waiting: FxHashMap<PartitionKey, Waiting>,
+    waiting: FxHashMap<PartitionKey, UnsettledSince>,
     /// The latest time at which a partition began to wait.
     newest_wait: Option<Time>,
     /// When all partitions were first checked for records to settle early. Unsettled records that
@@ -35,7 +35,7 @@ pub(super) struct EarlyJobs {
 
 /// A partition's records before `end` were committed at the time `since`, and weren't all settled.
 #[derive(Clone, Copy, Debug)]
-struct Waiting {
+struct UnsettledSince {
     end: Offset,
     since: Time,
 }
@@ -43,7 +43,11 @@ struct Waiting {
 impl EarlyJobs {
     /// The partitions whose records must be settled now, before the journal is full. `slots` are
     /// the indexes to check in the Raft group's table of partitions.
-    pub fn due(&mut self, context: &mut Context<'_>, slots: Range<usize>) -> Vec<PartitionKey> {
+    pub fn due(
+        &mut self,
+        context: &mut SettleContext<'_>,
+        slots: Range<usize>,
+    ) -> Vec<PartitionKey> {
         if slots.start == 0 {
             context.group.log.forget_met_urges();
         }
@@ -90,7 +94,7 @@ impl EarlyJobs {
         now: Now,
     ) -> bool {
         let (from, end) = (partition.journal_from(), partition.high_watermark());
-        let from_now = Waiting { end, since: now.time };
+        let from_now = UnsettledSince { end, since: now.time };
         let waiting = self.waiting.entry(partition.key).or_insert(from_now);
         if waiting.end <= from {
             *waiting = from_now;
@@ -122,7 +126,7 @@ impl EarlyJobs {
 
     /// Appends a no-op entry if this node leads and the journal is quiet, since a journal's last
     /// entry can't be settled.
-    fn append_filler(&mut self, context: &mut Context<'_>, filler: ControlItem) {
+    fn append_filler(&mut self, context: &mut SettleContext<'_>, filler: ControlItem) {
         let log = &mut context.group.log;
         let is_quiet = log.is_drained() && log.queue.is_empty() && log.control.is_empty();
         let ends_with_filler = log.applied().index <= self.last_filler;

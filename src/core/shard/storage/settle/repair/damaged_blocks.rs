@@ -10,8 +10,8 @@ use bytes::Bytes;
 use crate::dense::Block;
 use crate::dense::jobs::copy::BatchRange;
 use crate::dense::manifest::Flaw;
-use crate::shard::peers::wire::settled::Wanted;
-use crate::shard::storage::settle::context::Context;
+use crate::shard::peers::wire::settled::WantedRange;
+use crate::shard::storage::settle::context::SettleContext;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
@@ -30,8 +30,8 @@ impl Salvaged {
     /// intact batches. Blocks that an earlier call has returned are skipped.
     pub fn next_damaged_blocks(
         &mut self,
-        context: &Context<'_>,
-        missing: &[Wanted],
+        context: &SettleContext<'_>,
+        missing: &[WantedRange],
     ) -> Vec<(PartitionKey, Block)> {
         let files = context.group.log.settled.manifest.files();
         self.0.retain(|(file, _)| files.contains_key(file));
@@ -44,8 +44,8 @@ impl Salvaged {
 }
 
 fn rotten_within(
-    context: &Context<'_>,
-    (key, offsets): Wanted,
+    context: &SettleContext<'_>,
+    (key, offsets): WantedRange,
 ) -> impl Iterator<Item = (PartitionKey, Block)> {
     let manifest = &context.group.log.settled.manifest;
     let blocks = manifest.blocks_from(key, offsets.start).iter();
@@ -57,7 +57,7 @@ fn rotten_within(
 /// This node's damaged blocks that overlap the offsets of `salvaged_batches`, the batches that look
 /// intact in another node's damaged blocks.
 pub(super) fn of_salvaged(
-    context: &Context<'_>,
+    context: &SettleContext<'_>,
     salvaged_batches: &[BatchRange],
 ) -> Vec<(PartitionKey, Block)> {
     let mut damaged_blocks = Vec::new();
@@ -75,7 +75,7 @@ pub(super) fn of_salvaged(
 /// (`damaged_blocks`) that no fetched records replace. Returns the index of each added range, with
 /// the block from which the job fills it.
 pub(super) fn add_ranges(
-    context: &Context<'_>,
+    context: &SettleContext<'_>,
     batch_ranges: &mut Vec<BatchRange>,
     damaged_blocks: &[(PartitionKey, Block)],
 ) -> BTreeMap<usize, Block> {

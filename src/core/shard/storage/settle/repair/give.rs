@@ -10,8 +10,8 @@ use crate::dense::jobs::copy::{BatchRange, Give, Given};
 use crate::dense::manifest::Flaw;
 use crate::dense::{Block, Cleaned};
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::peers::wire::settled::{SettledAnswer, Wanted};
-use crate::shard::storage::settle::context::Context;
+use crate::shard::peers::wire::settled::{SettledAnswer, WantedRange};
+use crate::shard::storage::settle::context::SettleContext;
 use crate::shard::storage::settle::job_slots::Proposal;
 use crate::shard::storage::settle::repair::damage::on_rotten;
 use crate::shard::storage::settle::repair::pending_deletions::PendingDeletions;
@@ -24,15 +24,15 @@ use hutong_protocol::model::position::Offset;
 /// Answers the other members' requests for records, one at a time.
 #[derive(Debug, Default)]
 pub(in crate::shard::storage::settle) struct Giver {
-    waiting: VecDeque<Question>,
+    waiting: VecDeque<RangesQuestion>,
     /// The answer whose blocks are being read.
     current: Option<PendingAnswer>,
 }
 
 #[derive(Debug)]
-struct Question {
+struct RangesQuestion {
     from: NodeId,
-    wanted: Vec<Wanted>,
+    wanted: Vec<WantedRange>,
     reply: ReplyTo,
 }
 
@@ -51,21 +51,21 @@ impl Giver {
     /// answered.
     pub fn on_question(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut SettleContext<'_>,
         from: NodeId,
-        wanted: Vec<Wanted>,
+        wanted: Vec<WantedRange>,
         reply: ReplyTo,
     ) -> Option<Proposal> {
         if self.waiting.len() >= SETTLED_QUESTIONS_MAX || context.group.following.is_closed() {
             context.peers.answer(reply, |out| SettledAnswer::Nothing.encode(out));
             return None;
         }
-        self.waiting.push_back(Question { from, wanted, reply });
+        self.waiting.push_back(RangesQuestion { from, wanted, reply });
         if self.current.is_some() { None } else { self.read_next(context) }
     }
 
     /// Sends the current answer once a job has read its blocks, and begins the next one.
-    pub fn on_given(&mut self, context: &mut Context<'_>, given: Given) -> Option<Proposal> {
+    pub fn on_given(&mut self, context: &mut SettleContext<'_>, given: Given) -> Option<Proposal> {
         context.group.snapshots.reads_settled_for = None;
         if let Some(PendingAnswer { reply, done, next }) = self.current.take() {
             let answer = SettledAnswer::Records { batch_ranges: given.batch_ranges, done, next };
@@ -78,8 +78,8 @@ impl Giver {
     }
 
     /// Proposes to read the blocks for the oldest question, as many as fit into one answer.
-    fn read_next(&mut self, context: &mut Context<'_>) -> Option<Proposal> {
-        let Question { from, wanted, reply } = self.waiting.pop_front()?;
+    fn read_next(&mut self, context: &mut SettleContext<'_>) -> Option<Proposal> {
+        let RangesQuestion { from, wanted, reply } = self.waiting.pop_front()?;
         let mut answer = PendingAnswer { reply, done: 0, next: Offset(0) };
         let mut batch_ranges = Vec::new();
         let mut bytes = 0;
@@ -115,7 +115,7 @@ impl Giver {
 /// reading any batches. Each part that has records comes with the block from which a job reads
 /// them.
 fn empty_ranges(
-    context: &Context<'_>,
+    context: &SettleContext<'_>,
     asker: NodeId,
     key: PartitionKey,
     offsets: Range<Offset>,

@@ -16,8 +16,8 @@ use std::ops::Range;
 use crate::dense::jobs::copy::BatchRange;
 use crate::metadata::{Applied, Catalog, Command};
 use crate::shard::log::entry::ControlItem;
-use crate::shard::peers::wire::settled::Wanted;
-use crate::shard::storage::settle::context::Context;
+use crate::shard::peers::wire::settled::WantedRange;
+use crate::shard::storage::settle::context::SettleContext;
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 
@@ -27,7 +27,7 @@ pub(super) struct PendingDeletions(BTreeMap<PartitionKey, Offset>);
 impl PendingDeletions {
     /// The deletions that `asker` may be told of. There are only any if this node leads, has
     /// committed nothing in its term, and may need the asker's vote for that.
-    pub fn for_member(context: &Context<'_>, asker: NodeId) -> PendingDeletions {
+    pub fn for_member(context: &SettleContext<'_>, asker: NodeId) -> PendingDeletions {
         let log = &context.group.log;
         let mut deleted_until = BTreeMap::new();
         let is_voter = log.replica.group_members().voters.contains(&asker);
@@ -56,7 +56,7 @@ impl PendingDeletions {
     /// node lacks and is about to delete.
     pub fn batch_ranges(
         &self,
-        context: &Context<'_>,
+        context: &SettleContext<'_>,
         key: PartitionKey,
         offsets: Range<Offset>,
     ) -> Vec<BatchRange> {
@@ -91,7 +91,7 @@ fn deleted_by(commands: &[&Command], catalog: &Catalog) -> Vec<PartitionKey> {
 
 /// Whether all records that the receiver of a snapshot is `missing` are among those that the leader
 /// has `named` as about to be deleted.
-pub(super) fn cover(named: &[Wanted], missing: &[Wanted]) -> bool {
+pub(super) fn cover(named: &[WantedRange], missing: &[WantedRange]) -> bool {
     let by_start = named.iter().map(|(key, offsets)| ((*key, offsets.start), offsets.end));
     let by_start = BTreeMap::from_iter(by_start);
     missing.iter().all(|(key, offsets)| {

@@ -11,12 +11,12 @@
 use std::time::Duration;
 
 use crate::dense::cleaned::FinishedRound;
-use crate::dense::jobs::copy::{BatchRange, Store};
+use crate::dense::jobs::copy::{BatchRange, StoreRanges};
 use crate::dense::jobs::{NewFile, Task};
 use crate::dense::{Block, Cleaned, JobSlot};
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::peers::wire::settled::{SettledAnswer, Wanted};
-use crate::shard::storage::settle::context::{Allowed, Context};
+use crate::shard::peers::wire::settled::{SettledAnswer, WantedRange};
+use crate::shard::storage::settle::context::{Allowed, SettleContext};
 use crate::shard::storage::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::storage::settle::journal_claims::{first_needed, release};
 use crate::shard::storage::settle::pauses::{Backoff, PAUSE};
@@ -44,7 +44,7 @@ pub(in crate::shard::storage::settle) struct Pull {
     /// How often the timeout has been doubled.
     doublings: u32,
     /// Set while a job stores the batch ranges that a repair session has fetched.
-    storing: Option<Purpose>,
+    storing: Option<PullPurpose>,
     /// The pause before a snapshot's records are fetched again, after the disk had no room for
     /// them.
     backoff: Backoff,
@@ -64,7 +64,7 @@ pub(in crate::shard::storage::settle) struct Pull {
     pub has_bypassed_entry: bool,
     replacing: Replacing,
     /// The records that the leader is about to delete, according to the last repair session.
-    being_deleted: Vec<Wanted>,
+    being_deleted: Vec<WantedRange>,
     salvaged: Salvaged,
     /// Unreadable files whose records are all in other files. The scheduler removes them.
     pub replaced_files: Vec<DenseId>,
@@ -74,7 +74,7 @@ pub(in crate::shard::storage::settle) struct Pull {
 
 /// Why records from another node are written to a dense file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum PullPurpose {
     /// This node lacks the records.
     #[default]
     Repair,
@@ -99,7 +99,7 @@ impl Pull {
     /// segment.
     pub fn on_journal_repair(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut SettleContext<'_>,
         at: Position,
         is_repaired: bool,
     ) {
@@ -119,7 +119,11 @@ impl Pull {
 
     /// Begins to ask another member if this node lacks settled records. Stops waiting for a member
     /// whose answer is overdue.
-    pub fn propose(&mut self, context: &mut Context<'_>, job_slots: &JobSlots) -> Option<Proposal> {
+    pub fn propose(
+        &mut self,
+        context: &mut SettleContext<'_>,
+        job_slots: &JobSlots,
+    ) -> Option<Proposal> {
         if let Some(session) = self.session.take_if(|session| context.has_come(session.deadline)) {
             self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
             return self.end_session(context, session);
@@ -158,7 +162,7 @@ impl Pull {
                     Vec::new(),
                     Vec::new(),
                     &damaged_blocks,
-                    Purpose::Repair,
+                    PullPurpose::Repair,
                 );
             }
         }
@@ -172,8 +176,8 @@ impl Pull {
     /// Begins a repair session, which asks a member for these records.
     pub fn begin_session(
         &mut self,
-        context: &mut Context<'_>,
-        mut wanted: Vec<Wanted>,
+        context: &mut SettleContext<'_>,
+        mut wanted: Vec<WantedRange>,
         refetches: Option<DenseId>,
     ) -> Option<Proposal> {
         if wanted.is_empty() {
@@ -190,7 +194,7 @@ impl Pull {
 
     /// Lists the missing records. It logs when records first go missing, and when none are missing
     /// any more.
-    fn find_missing(&mut self, context: &mut Context<'_>) -> Vec<Wanted> {
+    fn find_missing(&mut self, context: &mut SettleContext<'_>) -> Vec<WantedRange> {
         let mut wanted = Vec::new();
         for partition in context.partitions().iter() {
             if !context.catalog.was_deleted(partition.key) {
@@ -219,7 +223,7 @@ impl Pull {
 
     /// Frees the partitions from needing the journal up to an unrepairable entry. Returns the
     /// records that some of them must first get from another replica.
-    fn bypass_lost_entry(&mut self, context: &mut Context<'_>) -> Vec<Wanted> {
+    fn bypass_lost_entry(&mut self, context: &mut SettleContext<'_>) -> Vec<WantedRange> {
         let lost = self.lost_entry.take().filter(|_| !context.group.is_installing());
         let Some(lost) = lost else { return Vec::new() };
         let mut wanted = Vec::new();
@@ -242,7 +246,11 @@ impl Pull {
 
     /// Sends the next request of a repair session, or ends the session if the member can't be
     /// reached.
-    fn ask(&mut self, context: &mut Context<'_>, mut session: RepairSession) -> Option<Proposal> {
+    fn ask(
+        &mut self,
+        context: &mut SettleContext<'_>,
+        mut session: RepairSession,
+    ) -> Option<Proposal> {
         let deadline = context.now.time + ANSWER_TIMEOUT * (1 << self.doublings);
         if !session.ask(context, deadline) {
             return self.end_session(context, session);
@@ -255,7 +263,7 @@ impl Pull {
     /// session.
     pub fn on_answer(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut SettleContext<'_>,
         from: NodeId,
         number: u64,
         answer: SettledAnswer,
@@ -273,7 +281,7 @@ impl Pull {
 
     fn end_session(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut SettleContext<'_>,
         session: RepairSession,
     ) -> Option<Proposal> {
         let RepairSession {
@@ -281,11 +289,11 @@ impl Pull {
         } = session;
         self.being_deleted = being_deleted;
         let purpose = match refetches {
-            None => Purpose::Repair,
+            None => PullPurpose::Repair,
             // Refetched records are only stored if they replace the whole old file. A partial
             // replacement would use the disk's reserve, and free nothing.
             Some(file) if wanted.is_empty() && refetch::pays(context, file, &batch_ranges) => {
-                Purpose::Refetch
+                PullPurpose::Refetch
             }
             Some(_) => {
                 context.group.log.settled.plan_now();
@@ -300,11 +308,11 @@ impl Pull {
     /// the batches that can be salvaged from this node's damaged blocks (`damaged_blocks`).
     fn store(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut SettleContext<'_>,
         mut batch_ranges: Vec<BatchRange>,
         salvaged_batches: Vec<BatchRange>,
         damaged_blocks: &[(PartitionKey, Block)],
-        purpose: Purpose,
+        purpose: PullPurpose,
     ) -> Option<Proposal> {
         let damaged_blocks = damaged_blocks::add_ranges(context, &mut batch_ranges, damaged_blocks);
         if batch_ranges.is_empty() || context.group.following.is_closed() {
@@ -316,8 +324,8 @@ impl Pull {
         let cleaned =
             by_partition.filter_map(|batch_ranges| cleaned_with(context, batch_ranges)).collect();
         let output = NewFile { file: context.group.log.settled.manifest.next_file(), class };
-        let mut store = Store::new(output, batch_ranges, cleaned);
-        store.frees_space = purpose == Purpose::Refetch;
+        let mut store = StoreRanges::new(output, batch_ranges, cleaned);
+        store.frees_space = purpose == PullPurpose::Refetch;
         store.damaged_blocks = damaged_blocks;
         store.salvaged_batches = salvaged_batches;
         self.storing = Some(purpose);
@@ -326,7 +334,7 @@ impl Pull {
 
     /// Notes that a repair session has brought no records, so that the next one asks another
     /// member.
-    pub fn on_vain_session(&mut self, context: &mut Context<'_>) {
+    pub fn on_vain_session(&mut self, context: &mut SettleContext<'_>) {
         self.vain_sessions += 1;
         self.has_asked_all = self.vain_sessions.is_multiple_of(context.other_members().len() + 1);
         self.not_before = context.now.time + if self.has_asked_all { PAUSE } else { RETRY_PAUSE };
@@ -348,12 +356,12 @@ impl Pull {
     /// were fetched.
     pub(super) fn on_stored(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut SettleContext<'_>,
         failure: Option<&IoFailure>,
-    ) -> Purpose {
+    ) -> PullPurpose {
         let (now, purpose) = (context.now.time, self.storing.take().unwrap_or_default());
         match failure {
-            _ if purpose == Purpose::Refetch => {}
+            _ if purpose == PullPurpose::Refetch => {}
             None => {
                 self.backoff = Backoff::default();
                 context.group.log.space.refused = None;
@@ -374,7 +382,7 @@ impl Pull {
 }
 
 /// Logs the first missing records, and what is done about them.
-fn log_loss(context: &mut Context<'_>, (key, offsets): &Wanted) {
+fn log_loss(context: &mut SettleContext<'_>, (key, offsets): &WantedRange) {
     let (level, then) = if context.group.is_installing() {
         (LogLevel::Info, "They are fetched as a part of the snapshot")
     } else if context.is_only_member() {
@@ -394,7 +402,7 @@ fn log_loss(context: &mut Context<'_>, (key, offsets): &Wanted) {
 /// The state of a partition's compaction once these fetched batch ranges are stored. `None` if it
 /// was never compacted, here or on the member that sent them.
 fn cleaned_with(
-    context: &Context<'_>,
+    context: &SettleContext<'_>,
     batch_ranges: &[BatchRange],
 ) -> Option<(PartitionKey, Cleaned)> {
     let key = batch_ranges[0].key;

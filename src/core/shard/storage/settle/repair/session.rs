@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::dense::jobs::copy::BatchRange;
 use crate::dense::manifest::Flaw;
-use crate::shard::peers::wire::settled::{SettledAnswer, SettledQuestion, Wanted};
-use crate::shard::storage::settle::context::Context;
+use crate::shard::peers::wire::settled::{SettledAnswer, SettledQuestion, WantedRange};
+use crate::shard::storage::settle::context::SettleContext;
 use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
 use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey};
 use hutong_protocol::model::position::Offset;
@@ -21,7 +21,7 @@ pub(super) type Replacing = BTreeMap<PartitionKey, Offset>;
 pub(super) struct RepairSession {
     pub member: NodeId,
     /// The ranges that the member hasn't answered for yet.
-    pub wanted: VecDeque<Wanted>,
+    pub wanted: VecDeque<WantedRange>,
     /// The number of the last request. It is the time of that request, so that a late answer to an
     /// earlier session can't be mistaken for the awaited one.
     pub number: u64,
@@ -33,13 +33,17 @@ pub(super) struct RepairSession {
     pub salvaged_batches: Vec<BatchRange>,
     salvaged_bytes: usize,
     /// The records that the member lacks too, and is about to delete.
-    pub being_deleted: Vec<Wanted>,
+    pub being_deleted: Vec<WantedRange>,
     /// The file that the fetched records should replace, if this session is a refetch.
     pub refetches: Option<DenseId>,
 }
 
 impl RepairSession {
-    pub fn new(member: NodeId, wanted: Vec<Wanted>, refetches: Option<DenseId>) -> RepairSession {
+    pub fn new(
+        member: NodeId,
+        wanted: Vec<WantedRange>,
+        refetches: Option<DenseId>,
+    ) -> RepairSession {
         RepairSession {
             member,
             wanted: wanted.into(),
@@ -55,7 +59,7 @@ impl RepairSession {
     }
 
     /// Sends the next question. Returns false if the member can't be reached.
-    pub fn ask(&mut self, context: &mut Context<'_>, deadline: Time) -> bool {
+    pub fn ask(&mut self, context: &mut SettleContext<'_>, deadline: Time) -> bool {
         let wanted = self.wanted.iter().take(SETTLED_QUESTION_ITEMS_MAX).cloned();
         let question = SettledQuestion::Records(wanted.collect());
         self.number = context.now.time.0.max(self.number + 1);
@@ -67,7 +71,7 @@ impl RepairSession {
     /// Takes the member's answer. Returns whether another question should follow.
     pub fn on_answer(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut SettleContext<'_>,
         replacing: &mut Replacing,
         answer: SettledAnswer,
     ) -> bool {
@@ -85,7 +89,7 @@ impl RepairSession {
     /// false if the range shows that more is missing than this session asks for.
     fn take(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut SettleContext<'_>,
         replacing: &mut Replacing,
         mut batch_range: BatchRange,
     ) -> bool {
@@ -148,6 +152,6 @@ impl RepairSession {
 
 /// The most bytes of batch ranges that a repair session gathers. It may gather as many bytes of
 /// salvaged batches.
-fn memory_bytes(context: &Context<'_>) -> usize {
+fn memory_bytes(context: &SettleContext<'_>) -> usize {
     context.config.memory.settled_gather / context.group_count
 }

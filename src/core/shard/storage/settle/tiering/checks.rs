@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::packs::{PackList, Store};
+use crate::packs::{PackList, PackStore};
 use crate::shard::boundary::bucket::{BucketRequest, ObjectFailure};
 use crate::shard::log::packed::Packed;
-use crate::shard::storage::settle::context::Context;
+use crate::shard::storage::settle::context::SettleContext;
 use crate::shard::storage::settle::pauses::PAUSE;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
@@ -67,7 +67,7 @@ impl Checks {
     pub fn vouch_for(
         &mut self,
         packed: &Packed,
-        store: &Store,
+        store: &PackStore,
         key: PartitionKey,
         offsets: Range<Offset>,
         is_enough: impl Fn(Passed) -> bool,
@@ -97,7 +97,7 @@ impl Checks {
 
     /// Updates the list of the packs whose records are also on this disk. Checks that these packs
     /// are in the bucket, unless they have passed a check already.
-    pub fn plan(&mut self, context: &mut Context<'_>) {
+    pub fn plan(&mut self, context: &mut SettleContext<'_>) {
         if context.bucket_owner().is_none() || !context.group.is_current() {
             return;
         }
@@ -120,7 +120,7 @@ impl Checks {
     }
 
     /// Sends the wanted checks, as many as may be under way.
-    pub fn send(&mut self, context: &mut Context<'_>) {
+    pub fn send(&mut self, context: &mut SettleContext<'_>) {
         while context.bucket_owner().is_some()
             && self.asked.len() < CHECKS_MAX
             && let Some(number) = self.wanted.pop_first()
@@ -149,7 +149,7 @@ impl Checks {
     /// been dropped.
     pub fn on_checked(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut SettleContext<'_>,
         number: u32,
         result: &Result<(), ObjectFailure>,
     ) -> bool {

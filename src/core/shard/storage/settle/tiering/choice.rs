@@ -13,7 +13,7 @@ use crate::dense::Block;
 use crate::metadata::topic_config::TopicConfig;
 use crate::partition::Partition;
 use crate::shard::storage::settle::ages::prune;
-use crate::shard::storage::settle::context::Context;
+use crate::shard::storage::settle::context::SettleContext;
 use crate::shard::storage::settle::tiering::uploads::{PackBlocks, Uploads};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
@@ -25,14 +25,14 @@ const SMALL_WAIT_TIMES: u32 = 144;
 
 /// How long the settled records of each partition have waited for a pack.
 #[derive(Debug, Default)]
-pub(super) struct Choice {
-    waiting: FxHashMap<PartitionKey, Waiting>,
+pub(super) struct UploadWaits {
+    waiting: FxHashMap<PartitionKey, UnpackedSince>,
 }
 
 /// A partition's records before `end` have been settled, and have waited for their upload since the
 /// time `since`.
 #[derive(Clone, Copy, Debug)]
-struct Waiting {
+struct UnpackedSince {
     end: Offset,
     since: Time,
     /// Whether the partition's records that wait for upload were too few for a block of a pack.
@@ -80,7 +80,7 @@ struct Candidates {
 
 impl TieringNotes {
     /// Shows in the metrics how far the uploads are behind.
-    pub(super) fn update_metrics(&self, context: &mut Context<'_>) {
+    pub(super) fn update_metrics(&self, context: &mut SettleContext<'_>) {
         let waited = self.candidates.values().map(|class| class.waited).max().unwrap_or_default();
         let delay = waited.saturating_sub(pack_wait(context));
         let metrics = &mut context.group.log.settled.metrics;
@@ -89,12 +89,12 @@ impl TieringNotes {
     }
 }
 
-impl Choice {
+impl UploadWaits {
     /// Adds the partitions that have records to upload to the `notes`. `slots` are the indexes to
     /// check in the Raft group's table of partitions.
     pub fn note_unpacked(
         &mut self,
-        context: &Context<'_>,
+        context: &SettleContext<'_>,
         uploads: &Uploads,
         slots: Range<usize>,
         notes: &mut TieringNotes,
@@ -115,7 +115,7 @@ impl Choice {
             let bytes = log.settled_bytes_within(key, from..end);
             notes.unpacked_bytes += bytes;
             let is_small = bytes < sizes.block as u64;
-            let from_now = Waiting { end, since: now, is_small };
+            let from_now = UnpackedSince { end, since: now, is_small };
             let waiting = self.waiting.entry(key).or_insert(from_now);
             if waiting.end <= from || waiting.is_small != is_small {
                 *waiting = from_now;
@@ -143,14 +143,14 @@ impl Choice {
 }
 
 /// How long settled records wait for a pack that isn't full.
-fn pack_wait(context: &Context<'_>) -> Duration {
+fn pack_wait(context: &SettleContext<'_>) -> Duration {
     Duration::from_millis(context.catalog.broker_config().bucket.pack_ms as u64)
 }
 
 /// A partition's settled blocks that belong in the bucket, and are neither there nor on their way,
 /// up to the first gap or flaw.
 fn unpacked(
-    context: &Context<'_>,
+    context: &SettleContext<'_>,
     uploads: &Uploads,
     partition: &Partition,
 ) -> impl Iterator<Item = Block> {
@@ -169,7 +169,7 @@ fn unpacked(
 
 /// The blocks of the next pack, if one is full or has waited long enough.
 pub(super) fn next_pack(
-    context: &Context<'_>,
+    context: &SettleContext<'_>,
     uploads: &Uploads,
     notes: &TieringNotes,
     is_disk_short: bool,
@@ -205,7 +205,12 @@ impl DiskOrder {
     /// A block of a kept segment is scattered over its file. So its place is estimated, on the
     /// assumption that the blocks of one partition divide the file evenly. Their timestamps would
     /// be a worse guess, since producers choose them.
-    fn of(context: &Context<'_>, key: PartitionKey, block: &Block, taken: &[Block]) -> DiskOrder {
+    fn of(
+        context: &SettleContext<'_>,
+        key: PartitionKey,
+        block: &Block,
+        taken: &[Block],
+    ) -> DiskOrder {
         if !block.is_scattered() {
             return DiskOrder { file: block.file, within_file: block.at };
         }
@@ -220,7 +225,11 @@ impl DiskOrder {
 /// Takes blocks of these partitions in the order in which they lie on the disk, until a pack is
 /// full. A full pack still takes the blocks that are scattered over the same pages as its last one.
 /// Otherwise the next pack would read those pages again.
-fn choose_blocks(context: &Context<'_>, uploads: &Uploads, keys: &[PartitionKey]) -> PackBlocks {
+fn choose_blocks(
+    context: &SettleContext<'_>,
+    uploads: &Uploads,
+    keys: &[PartitionKey],
+) -> PackBlocks {
     let sizes = context.config.memory.packs;
     // Each partition's blocks that aren't chosen yet, and a heap of the first of each.
     let mut unchosen = Vec::new();

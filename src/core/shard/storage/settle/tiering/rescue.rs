@@ -7,10 +7,10 @@
 use std::time::Duration;
 
 use crate::dense::JobSlot;
-use crate::packs::{PackList, Record};
+use crate::packs::{PackList, PackRecord};
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::peers::wire::settled::Wanted;
-use crate::shard::storage::settle::context::Context;
+use crate::shard::peers::wire::settled::WantedRange;
+use crate::shard::storage::settle::context::SettleContext;
 use crate::shard::storage::settle::job_slots::Proposal;
 use crate::shard::storage::settle::pauses::PAUSE;
 use crate::shard::storage::settle::tiering::uploads::{PackBlocks, append};
@@ -31,7 +31,7 @@ pub(super) struct Rescue {
 }
 
 /// The next step towards uploading lost records again.
-pub(super) enum Step {
+pub(super) enum RescueStep {
     /// Upload these blocks from this disk, since they have records of lost packs.
     Upload(PackBlocks),
     /// The records of lost packs must first be settled, or fetched from another node.
@@ -41,7 +41,11 @@ pub(super) enum Step {
 impl Rescue {
     /// The next step, if objects are lost. `may_fetch` says that records could be fetched from
     /// another member now.
-    pub fn next_step(&mut self, context: &mut Context<'_>, may_fetch: bool) -> Option<Step> {
+    pub fn next_step(
+        &mut self,
+        context: &mut SettleContext<'_>,
+        may_fetch: bool,
+    ) -> Option<RescueStep> {
         if context.group.log.settled.packed.lost.is_empty() || !context.has_come(self.not_before) {
             return None;
         }
@@ -49,7 +53,7 @@ impl Rescue {
         let found = found_on_disk(context, &lost);
         if !found.is_empty() {
             self.vain_searches = 0;
-            return Some(Step::Upload(found));
+            return Some(RescueStep::Upload(found));
         }
         self.not_before = context.now.time + PAUSE;
         context.group.log.settled.plan_by(self.not_before);
@@ -57,15 +61,15 @@ impl Rescue {
             drop_lost_index(context);
             return None;
         }
-        self.search_elsewhere(context, lost, may_fetch).map(Step::Propose)
+        self.search_elsewhere(context, lost, may_fetch).map(RescueStep::Propose)
     }
 
     /// Arranges for the records of lost packs to be settled from the journal, or fetched from
     /// another replica. The next search then finds them in this node's dense files.
     fn search_elsewhere(
         &mut self,
-        context: &mut Context<'_>,
-        lost: Vec<Wanted>,
+        context: &mut SettleContext<'_>,
+        lost: Vec<WantedRange>,
         may_fetch: bool,
     ) -> Option<Proposal> {
         let mut are_in_journal = false;
@@ -89,14 +93,14 @@ impl Rescue {
 }
 
 /// The list of packed blocks, once all indexes were read that aren't lost.
-fn readable_list<'a>(context: &'a Context<'_>) -> Option<&'a PackList> {
+fn readable_list<'a>(context: &'a SettleContext<'_>) -> Option<&'a PackList> {
     let packed = &context.group.log.settled.packed;
     let list = packed.list.as_ref()?;
     list.lacking.iter().all(|index| packed.lost.contains_key(index)).then_some(list)
 }
 
 /// The packed records that can't be read from the bucket. `None` while that isn't known.
-fn lost_records(context: &Context<'_>) -> Option<Vec<Wanted>> {
+fn lost_records(context: &SettleContext<'_>) -> Option<Vec<WantedRange>> {
     let (log, list) = (&context.group.log, readable_list(context)?);
     let store = &log.stores.packs;
     let is_readable = |pack| store.is_live(pack) && !log.settled.packed.lost.contains_key(&pack);
@@ -109,7 +113,7 @@ fn lost_records(context: &Context<'_>) -> Option<Vec<Wanted>> {
 }
 
 /// The intact blocks on this disk that have these records, as many as fit into one pack.
-fn found_on_disk(context: &Context<'_>, lost: &[Wanted]) -> PackBlocks {
+fn found_on_disk(context: &SettleContext<'_>, lost: &[WantedRange]) -> PackBlocks {
     let manifest = &context.group.log.settled.manifest;
     let sizes = context.config.memory.packs;
     let blocks = lost.iter().flat_map(|(key, offsets)| {
@@ -130,7 +134,7 @@ fn found_on_disk(context: &Context<'_>, lost: &[Wanted]) -> PackBlocks {
     found
 }
 
-fn log_lost_records(context: &mut Context<'_>, lost: &[Wanted]) {
+fn log_lost_records(context: &mut SettleContext<'_>, lost: &[WantedRange]) {
     let named = lost.iter().take(NAMED_MAX).map(|(key, offsets)| {
         format!("offsets {} to {} of {}", offsets.start, offsets.end.0 - 1, context.describe(*key))
     });
@@ -145,7 +149,7 @@ fn log_lost_records(context: &mut Context<'_>, lost: &[Wanted]) {
 }
 
 /// Drops a lost index and the packs that it has listed. All their records are in other packs.
-fn drop_lost_index(context: &mut Context<'_>) {
+fn drop_lost_index(context: &mut SettleContext<'_>) {
     let store = &context.group.log.stores.packs;
     let lost = readable_list(context).and_then(|list| list.lacking.first());
     let Some((number, index)) = lost.and_then(|number| store.indexes.get_key_value(number)) else {
@@ -153,5 +157,5 @@ fn drop_lost_index(context: &mut Context<'_>) {
     };
     let is_pack = |object: &u32| store.is_live(*object) && !store.indexes.contains_key(object);
     let objects = index.packs.clone().filter(is_pack).chain([*number]).collect();
-    append(context, &Record::Dropped(objects));
+    append(context, &PackRecord::Dropped(objects));
 }

@@ -13,12 +13,12 @@ use siphasher::sip::SipHasher;
 use crate::dense::jobs::{Task, pack};
 use crate::dense::{Block, Directory, JobSlot};
 use crate::packs::record::{NO_PACK, encode_index};
-use crate::packs::{Index, Name, Pack, Record};
+use crate::packs::{ObjectName, Pack, PackRecord, UploadedIndex};
 use crate::replicated::Batch;
 use crate::shard::boundary::bucket::BucketRequest;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::states::{Decided, StateKind};
-use crate::shard::storage::settle::context::Context;
+use crate::shard::storage::settle::context::SettleContext;
 use crate::shard::storage::settle::job_slots::{JobSlots, NewJob, Proposal};
 use crate::shard::storage::settle::pauses::Backoff;
 use crate::shard::storage::settle::rewrites;
@@ -48,21 +48,21 @@ pub(super) struct Uploads {
 
 #[derive(Debug)]
 struct Upload {
-    name: Name,
+    name: ObjectName,
     replaces: Option<u32>,
     /// For each partition, the offset up to which its records are in the bucket after this upload.
     /// The map is empty unless the upload is a pack of new records.
     ends: BTreeMap<PartitionKey, Offset>,
-    stage: Stage,
+    stage: UploadStage,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum UploadStage {
     /// A job reads the pack's blocks.
     Making,
     /// The object is on its way. The record is appended once the bucket has stored it.
-    Sent(Record),
-    Stored(Record),
+    Sent(PackRecord),
+    Stored(PackRecord),
     Appended,
 }
 
@@ -95,7 +95,7 @@ impl Uploads {
     }
 
     /// Whether another upload may begin.
-    pub fn may_begin(&self, context: &Context<'_>, job_slots: &JobSlots) -> bool {
+    pub fn may_begin(&self, context: &SettleContext<'_>, job_slots: &JobSlots) -> bool {
         self.uploads.len() < PACKS_IN_FLIGHT_MAX
             && context.bucket_owner().is_some()
             && !job_slots.is_running(JobSlot::Pack)
@@ -106,7 +106,7 @@ impl Uploads {
         *self = Uploads { next_number: self.next_number, ..Uploads::default() };
     }
 
-    fn next_name(&mut self, context: &Context<'_>) -> Option<Name> {
+    fn next_name(&mut self, context: &SettleContext<'_>) -> Option<ObjectName> {
         let (owner, log) = (context.bucket_owner()?, &context.group.log);
         let number = self.next_number.max(log.stores.packs.next);
         self.next_number = number.checked_add(1)?;
@@ -115,13 +115,13 @@ impl Uploads {
             (context.config.node.0, number, context.now.wallclock.0).hash(&mut random);
             random.finish()
         });
-        Some(Name { owner, group: log.id, token, number })
+        Some(ObjectName { owner, group: log.id, token, number })
     }
 
     /// Begins the upload of a pack of these blocks, and proposes the job that makes the pack.
     pub fn make_pack(
         &mut self,
-        context: &Context<'_>,
+        context: &SettleContext<'_>,
         blocks: PackBlocks,
         of: PackOf,
         is_urgent: bool,
@@ -137,7 +137,7 @@ impl Uploads {
         };
         let ends = blocks.iter().filter_map(|(key, blocks)| Some((*key, blocks.last()?.next)));
         let ends = if replaces.is_none() { ends.collect() } else { BTreeMap::new() };
-        self.uploads.push_back(Upload { name, replaces, ends, stage: Stage::Making });
+        self.uploads.push_back(Upload { name, replaces, ends, stage: UploadStage::Making });
         let on_disk = blocks.values().flatten().filter(|_| old_pack.is_none());
         let reads = on_disk.map(|block| block.file).collect();
         let sources =
@@ -149,29 +149,35 @@ impl Uploads {
     }
 
     /// Uploads an index of these packs.
-    pub fn put_index(&mut self, context: &mut Context<'_>, packs: &[Pack], replaces: Option<u32>) {
-        let Some(index) = Index::of(packs) else { return };
+    pub fn put_index(
+        &mut self,
+        context: &mut SettleContext<'_>,
+        packs: &[Pack],
+        replaces: Option<u32>,
+    ) {
+        let Some(index) = UploadedIndex::of(packs) else { return };
         let Some(name) = self.next_name(context) else { return };
-        let stage = Stage::Sent(Record::Indexed { name, replaces, index });
+        let stage = UploadStage::Sent(PackRecord::Indexed { name, replaces, index });
         self.uploads.push_back(Upload { name, replaces, ends: BTreeMap::new(), stage });
         context.ask_bucket(BucketRequest::Put { name, bytes: encode_index(name, packs).into() });
     }
 
     /// Sends a pack that a job has made to the bucket.
-    pub fn on_packed(&mut self, context: &mut Context<'_>, file: Directory, bytes: Bytes) {
+    pub fn on_packed(&mut self, context: &mut SettleContext<'_>, file: Directory, bytes: Bytes) {
         let pack = Pack::new(file.file.0, file.blocks);
         let upload = self.uploads.iter_mut().find(|upload| upload.name.number == pack.number);
         let Some(upload) = upload else { return };
         let Upload { name, replaces, .. } = *upload;
         let at = context.now.wallclock;
-        upload.stage = Stage::Sent(Record::Added { name, replaces, at, pack });
+        upload.stage = UploadStage::Sent(PackRecord::Added { name, replaces, at, pack });
         context.ask_bucket(BucketRequest::Put { name, bytes });
     }
 
     /// Abandons the upload whose job couldn't make its pack, and all later ones. Returns the number
     /// of the pack that it was to replace.
-    pub fn on_pack_failed(&mut self, context: &mut Context<'_>) -> Option<u32> {
-        let failed = self.uploads.iter().find(|upload| matches!(upload.stage, Stage::Making))?;
+    pub fn on_pack_failed(&mut self, context: &mut SettleContext<'_>) -> Option<u32> {
+        let failed =
+            self.uploads.iter().find(|upload| matches!(upload.stage, UploadStage::Making))?;
         let Upload { name, replaces, .. } = *failed;
         self.give_up_from(context, name);
         replaces
@@ -179,13 +185,18 @@ impl Uploads {
 
     /// Handles the bucket's answer to an upload. Returns false if that upload was already
     /// abandoned.
-    pub fn on_put(&mut self, context: &mut Context<'_>, name: Name, is_stored: bool) -> bool {
+    pub fn on_put(
+        &mut self,
+        context: &mut SettleContext<'_>,
+        name: ObjectName,
+        is_stored: bool,
+    ) -> bool {
         let Some(upload) = self.uploads.iter_mut().find(|upload| upload.name == name) else {
             return false;
         };
-        match std::mem::replace(&mut upload.stage, Stage::Making) {
-            Stage::Sent(record) if is_stored => {
-                upload.stage = Stage::Stored(record);
+        match std::mem::replace(&mut upload.stage, UploadStage::Making) {
+            UploadStage::Sent(record) if is_stored => {
+                upload.stage = UploadStage::Stored(record);
                 self.backoff = Backoff::default();
                 context.group.log.settled.plan_now();
             }
@@ -196,7 +207,7 @@ impl Uploads {
 
     /// Abandons this upload and all later ones, which would leave a gap without it. Their records
     /// are uploaded again under new names.
-    fn give_up_from(&mut self, context: &mut Context<'_>, name: Name) {
+    fn give_up_from(&mut self, context: &mut SettleContext<'_>, name: ObjectName) {
         self.uploads.retain(|upload| upload.name.number < name.number);
         self.token = None;
         self.not_before = context.now.time + self.backoff.lengthen();
@@ -205,12 +216,12 @@ impl Uploads {
 
     /// Appends a journal record for each stored object, and forgets the uploads whose journal
     /// records are applied.
-    pub fn record_stored(&mut self, context: &mut Context<'_>) {
+    pub fn record_stored(&mut self, context: &mut SettleContext<'_>) {
         let first_unapplied = context.group.log.stores.packs.next;
         self.uploads.retain(|upload| upload.name.number >= first_unapplied);
         while let Some(upload) =
-            self.uploads.iter_mut().find(|upload| !matches!(upload.stage, Stage::Appended))
-            && let Stage::Stored(record) = &upload.stage
+            self.uploads.iter_mut().find(|upload| !matches!(upload.stage, UploadStage::Appended))
+            && let UploadStage::Stored(record) = &upload.stage
         {
             // Tiering may have been switched off for a topic while its records were on their way.
             let is_unwanted = |(key, end): (&PartitionKey, &Offset)| {
@@ -222,13 +233,13 @@ impl Uploads {
                 return self.give_up_from(context, name);
             }
             append(context, record);
-            upload.stage = Stage::Appended;
+            upload.stage = UploadStage::Appended;
         }
     }
 }
 
 /// Appends a record about the bucket to the journal. This node must lead the group.
-pub(super) fn append(context: &mut Context<'_>, record: &Record) {
+pub(super) fn append(context: &mut SettleContext<'_>, record: &PackRecord) {
     let mut batch = Batch::default();
     record.encode(&mut batch.records);
     context.group.log.control.push(ControlItem::State(Decided::new(StateKind::Packs, batch)));
