@@ -45,7 +45,8 @@ const FILLINGS: [Filling; 3] = [
         brackets: ['[', ']'],
         piece: |random| {
             let coupon = if random & 1 == 0 { "null".into() } else { (random >> 20).to_string() };
-            let (article, count) = (random >> (random % 32), random % 100);
+            let article = random >> (random % 32);
+            let count = random % 100;
             format!(
                 r#"{{"article":"a-{article:x}","count":{count},"price":9.5,"gift":false,
                 "coupon":{coupon}}}"#

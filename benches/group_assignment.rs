@@ -88,7 +88,8 @@ fn alone(assignor: Assignor, members: usize, partitions: i32) {
 
 /// Heartbeats, as the shard gives them to a group.
 fn whole_group(members: usize, partitions: i32) {
-    let (topics, settings) = (OneTopic(partitions), ModernSettings::default());
+    let topics = OneTopic(partitions);
+    let settings = ModernSettings::default();
     let mut env = Env { now: Time(1), topics: &topics, settings: &settings };
     let mut group = ConsumerGroup::new();
     let ids: Vec<String> = (0..members).map(|number| format!("member-{number:05}")).collect();

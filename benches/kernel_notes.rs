@@ -54,7 +54,8 @@ fn write_by_uring(bytes: usize, in_flight: usize) -> (Vec<Duration>, Duration) {
         let began = Instant::now();
         let writers: Vec<_> = (0..in_flight)
             .map(|_| {
-                let (file, next) = (file.clone(), next.clone());
+                let file = file.clone();
+                let next = next.clone();
                 spawn_local(async move {
                     let mut took = Vec::new();
                     while began.elapsed() < RUN && next.get() + bytes as u64 <= FILE_BYTES {
@@ -252,9 +253,11 @@ fn dense_beside_a_journal() {
         for ((way, kib, rest), found) in ways.into_iter().zip(&mut found) {
             std::thread::scope(|scope| {
                 let dense = scope.spawn(|| write_dense(way, kib << 10, rest, &spare));
-                let (block, mut took) = (Block([1; BLOCK]), Vec::new());
+                let block = Block([1; BLOCK]);
+                let mut took = Vec::new();
                 while !dense.is_finished() {
-                    let (at, sent) = ((took.len() * BLOCK) as u64 % FILE_BYTES, Instant::now());
+                    let at = (took.len() * BLOCK) as u64 % FILE_BYTES;
+                    let sent = Instant::now();
                     journal.write_all_at(&block.0, at).unwrap();
                     took.push(sent.elapsed().as_micros());
                     std::thread::sleep(Duration::from_micros(200));
@@ -323,7 +326,8 @@ fn write_dense(way: Way, piece: usize, rest: u32, spare: &File) -> u128 {
     if way == Way::Fallocated {
         fallocate(&new, FallocateFlags::empty(), 0, (MIB << 20) as i64).unwrap();
     }
-    let (file, buffer) = (if way == Way::OverSpare { spare } else { &new }, ones(piece));
+    let file = if way == Way::OverSpare { spare } else { &new };
+    let buffer = ones(piece);
     for step in 0..MIB {
         let began = Instant::now();
         for at in (step << 20..(step + 1) << 20).step_by(piece) {
@@ -364,7 +368,8 @@ fn beside_a_helper() {
                 }
             });
             for nth in 0..5000 {
-                let (began, sleep) = (Instant::now(), Duration::from_micros(100 + nth * 37 % 400));
+                let began = Instant::now();
+                let sleep = Duration::from_micros(100 + nth * 37 % 400);
                 std::thread::sleep(sleep);
                 late.push(began.elapsed() - sleep);
                 compute(30);

@@ -25,7 +25,8 @@ fn main() {
     println!("Batches of {} KiB, as they are sent, of records of 100 bytes:", BATCH_BYTES >> 10);
     for (codec, name, compress) in CODECS {
         let batch = of_size(codec, compress);
-        let (header, whole) = (header(&batch), batch.len());
+        let header = header(&batch);
+        let whole = batch.len();
         let records = header.record_count;
         // What any batch costs besides: its checksum, and its way into the journal's page.
         let mut page = vec![0; whole];
@@ -100,7 +101,8 @@ fn lines(count: usize) -> Vec<Vec<u8>> {
     (0..count)
         .map(|n| {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let (user, page) = (seed >> 44, seed >> 30 & 0xff_ffff);
+            let user = seed >> 44;
+            let page = seed >> 30 & 0xff_ffff;
             let line = format!("{{\"time\":17000{n},\"user\":{user},\"page\":\"/item/{page:x}\"");
             format!("{line:<99}}}").into_bytes()
         })

@@ -123,7 +123,8 @@ impl Server {
                 .map_err(|error| needs("locked memory for buffer rings (ulimit -l)", error))
         };
         let buffers = pages::<u8>(usize::from(BUFFERS) * BUFFER_BYTES)?;
-        let (mut provided, mut bundles) = (None, Vec::new());
+        let mut provided = None;
+        let mut bundles = Vec::new();
         if receives != Receives::Call {
             let provided = provided.insert(buffer_ring(RECEIVE_GROUP, BUFFERS)?);
             for id in 0..BUFFERS {
@@ -139,7 +140,8 @@ impl Server {
                 bundles.push(buffer_ring(connection as u16, REQUESTS_MAX as u16)?);
             }
         }
-        let (inbox, sent_bytes) = (Vec::new(), 0);
+        let inbox = Vec::new();
+        let sent_bytes = 0;
         let mut server = Server {
             receives,
             sends,
@@ -273,7 +275,8 @@ impl Trial {
     ) -> io::Result<Trial> {
         let (name, receives, sends) = way;
         let listener = TcpListener::bind("127.0.0.1:0")?;
-        let (mut clients, mut sockets) = (Vec::new(), Vec::new());
+        let mut clients = Vec::new();
+        let mut sockets = Vec::new();
         for _ in 0..connections {
             let client = TcpStream::connect(listener.local_addr()?)?;
             let socket = listener.accept()?.0;
@@ -284,7 +287,8 @@ impl Trial {
             sockets.push(socket);
         }
         let server = Server::new(receives, sends, sockets)?;
-        let ((ask, wanted), (written, asked)) = (channel(), channel());
+        let (ask, wanted) = channel();
+        let (written, asked) = channel();
         std::thread::spawn(move || {
             pin(cpu);
             let burst = [1; REQUESTS_MAX * REQUEST_BYTES];
@@ -363,7 +367,8 @@ fn main() -> io::Result<()> {
         println!("{:<40} {:>12}  saved in the same round (quartiles)", "", "ns a request");
         for (trial, own) in trials.iter().zip(&times) {
             let saved = times[0].iter().zip(own).map(|(first, own)| first - own).collect();
-            let ([_, median, _], [low, saved, high]) = (quartiles(own.clone()), quartiles(saved));
+            let [_, median, _] = quartiles(own.clone());
+            let [low, saved, high] = quartiles(saved);
             println!("{:<40} {median:>12.0} {saved:>6.0} ({low:.0} to {high:.0})", trial.name);
         }
     }

@@ -154,7 +154,10 @@ fn the_example_is_an_entry() {
 
 #[test]
 fn the_end_of_a_dense_file_is_as_drawn() {
-    let (file, class, first, next) = (DenseId(41), Class::Lasting, Offset(43), Offset(44));
+    let file = DenseId(41);
+    let class = Class::Lasting;
+    let first = Offset(43);
+    let next = Offset(44);
     let block = Block { first, next, max_timestamp: 45, at: 0, bytes: 46, file };
     let directory = Directory::new(file, class, vec![(PartitionKey(42), block)]);
     let bytes = Directory { cluster_tag: ClusterTag(47), ..directory }.encode(GROUP);
@@ -349,7 +352,8 @@ fn each_request_between_nodes_is_on_its_page() {
     let mut drawn = BTreeMap::new();
     for line in lines {
         let mut words = line.split_whitespace();
-        let (number, name) = (words.next().unwrap(), words.next().unwrap_or_default());
+        let number = words.next().unwrap();
+        let name = words.next().unwrap_or_default();
         let since = match line.split_once("From version ") {
             Some((_, rest)) => rest.split(' ').next().unwrap().parse().unwrap(),
             None => PEER_PROTOCOL_OLDEST,

@@ -37,7 +37,8 @@ fn create(numbers: std::ops::Range<usize>) -> Vec<u8> {
     let mut body = header(30, 1);
     body.extend((numbers.len() as i32).to_be_bytes());
     for number in numbers {
-        let (name, other) = (format!("{TOPIC}-{number}"), format!("User:{}", number % 2000));
+        let name = format!("{TOPIC}-{number}");
+        let other = format!("User:{}", number % 2000);
         body.push(ResourceKind::Topic as u8);
         put_string(&mut body, if number == 0 { TOPIC } else { &name });
         body.push(if number % 3 == 0 { Pattern::Prefixed } else { Pattern::Literal } as u8);

@@ -97,7 +97,8 @@ impl Rig {
                 },
             );
         }
-        let (connection, peer) = (ConnectionId(0), TlsPeer::User(acls::ADMIN.into()));
+        let connection = ConnectionId(0);
+        let peer = TlsPeer::User(acls::ADMIN.into());
         rig.shard.handle(at(rig.time), Input::Secured { connection, peer });
         for frame in acls::requests(load.acls).chain([frames::create_topic(load.partitions)]) {
             rig.shard.handle(at(rig.time), Input::Frames { connection, frames: frame.into() });
@@ -219,8 +220,8 @@ pub fn at(time: u64) -> Now {
 
 /// The shard of one of so many new nodes. A node's host is its number.
 pub fn open(node: u32, nodes: u32, journal_cache_bytes: usize) -> Shard {
-    let (config, files) =
-        (config(node, nodes, journal_cache_bytes), GroupFiles::new(RaftGroupId(0)));
+    let config = config(node, nodes, journal_cache_bytes);
+    let files = GroupFiles::new(RaftGroupId(0));
     Shard::open(config, vec![files], &mut NoFiles, at(TURN_NANOS)).expect("a new shard")
 }
 

@@ -47,7 +47,8 @@ impl Disk {
     }
 
     fn write(&mut self, position: u64, bytes: &[u8]) {
-        let (segment, at) = (position / SEGMENT_BYTES, (position % SEGMENT_BYTES) as usize);
+        let segment = position / SEGMENT_BYTES;
+        let at = (position % SEGMENT_BYTES) as usize;
         let Some(file) = self.0.get_mut(segment as usize) else { return };
         let fits = bytes.len().min(file.len() - at);
         file[at..at + fits].copy_from_slice(&bytes[..fits]);
@@ -135,7 +136,9 @@ fn arbitrary_bytes(mut numbers: Numbers<'_>) {
 /// Entries with the right place, chain and checksum, whatever else they hold.
 fn arbitrary_entries(mut numbers: Numbers<'_>) {
     let mut disk = Disk::empty();
-    let (mut position, mut index, mut previous_crc) = (START.0, 1u64, 0u32);
+    let mut position = START.0;
+    let mut index = 1u64;
+    let mut previous_crc = 0u32;
     while !numbers.is_empty() && position < SEGMENT_BYTES {
         let body_bytes = numbers.below(300).min(numbers.0.len() as u64) as usize;
         let mut entry = vec![0; 80 + body_bytes];

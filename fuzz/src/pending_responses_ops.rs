@@ -29,14 +29,17 @@ pub fn pending_responses_ops(data: &[u8]) {
     let mut numbers = Numbers(data);
     let mut pending = PendingResponses::default();
     let mut model = Model::default();
-    let (mut end, mut now, mut number) = (Position(0), Time(0), 0);
+    let mut end = Position(0);
+    let mut now = Time(0);
+    let mut number = 0;
     let mut progress = JournalPositions::default();
     while !numbers.is_empty() {
         let mut got = Vec::new();
         let mut expected = match numbers.byte() % 8 {
             0..4 => {
                 let ack_level = AckLevel::WITH_RESPONSE[usize::from(numbers.byte() % 4)];
-                let (grow, spread) = (u64::from(numbers.byte() % 3), numbers.byte());
+                let grow = u64::from(numbers.byte() % 3);
+                let spread = numbers.byte();
                 for n in 0..u64::from(numbers.byte()) * 3 {
                     end.0 += grow;
                     let deadline = Time(now.0 + 1 + u64::from(spread) * (n % 7) % 50);

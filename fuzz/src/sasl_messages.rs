@@ -15,7 +15,8 @@ pub fn sasl_messages(data: &[u8]) {
     if let Ok((_, token)) = oauthbearer::read(data) {
         assert!(!token.expose().is_empty());
     }
-    let (hash, salted) = (Hash::Sha256, Secret::new([7; 32]));
+    let hash = Hash::Sha256;
+    let salted = Secret::new([7; 32]);
     let credential = |_: &str| Credential::from_salted(hash, &salted, vec![1], ITERATIONS_MIN);
     if let Ok((_, challenge)) = ScramServer::begin(data, &[2], credential) {
         assert_eq!(challenge.split(',').count(), 3, "a client can't add fields to the challenge");

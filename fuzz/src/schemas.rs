@@ -86,7 +86,8 @@ pub fn schema_content(data: &[u8]) {
 fn schemas(format: Format, data: &[u8]) {
     let mut pieces = data.splitn(3, |byte| *byte == SEPARATOR);
     let mut next_text = || String::from_utf8_lossy(pieces.next().unwrap_or_default());
-    let (text, other) = (next_text(), next_text());
+    let text = next_text();
+    let other = next_text();
     let Ok(schema) = Schema::parse(format, &text, &[]) else {
         let references = [Referenced { name: "other", text: &other }];
         if let Ok(schema) = Schema::parse(format, &text, &references) {

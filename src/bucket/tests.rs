@@ -39,7 +39,8 @@ fn mock(
     let (sender, heads) = mpsc::channel();
     std::thread::spawn(move || {
         for (number, socket) in listener.incoming().enumerate() {
-            let (mut socket, mut head) = (BufReader::new(socket.unwrap()), String::new());
+            let mut socket = BufReader::new(socket.unwrap());
+            let mut head = String::new();
             while socket.read_line(&mut head).unwrap() > 2 {}
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
             socket
@@ -285,7 +286,8 @@ fn a_directory_that_is_replaced_during_its_listing_is_a_failure() {
     fs::create_dir_all(root.join("claims")).unwrap();
     // With one thread, the file operations run in the order in which they were begun.
     let runtime = Builder::new_current_thread().max_blocking_threads(1).enable_all().build();
-    let (runtime, directory) = (runtime.unwrap(), Directory::new(&root));
+    let runtime = runtime.unwrap();
+    let directory = Directory::new(&root);
     let unmount = move || {
         fs::rename(&root, root.with_file_name("unmounted")).unwrap();
         fs::create_dir(&root).unwrap();

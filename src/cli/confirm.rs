@@ -27,7 +27,8 @@ pub fn accept_losses(losses: &[Loss], changes: &str, execute: bool) -> Result<()
 pub fn tell_of(losses: &[Loss]) {
     losses.iter().take(TOPICS_NAMED).for_each(|loss| complain(&in_words(loss)));
     if let Some(others) = losses.get(TOPICS_NAMED..).filter(|others| !others.is_empty()) {
-        let (records, topics) = (amount(others), plural(others.len(), "more topic"));
+        let records = amount(others);
+        let topics = plural(others.len(), "more topic");
         complain(&format!("the change deletes {records} of {topics}"));
     }
 }

@@ -112,7 +112,8 @@ fn iso_8601(date: &str, time: &str) -> Option<i64> {
         None => (time, 0),
     };
     let numbers = |text: &str, by: char| text.split(by).map(number).collect::<Option<Vec<i64>>>();
-    let (date, time_of_day) = (numbers(date, '-')?, numbers(time, ':')?);
+    let date = numbers(date, '-')?;
+    let time_of_day = numbers(time, ':')?;
     let [year, month @ 1..=12, day @ 1..=31] = date[..] else { return None };
     let (hour, minute, second) = match time_of_day[..] {
         [hour, minute] if ms == 0 => (hour, minute, 0),

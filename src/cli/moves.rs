@@ -45,7 +45,8 @@ impl<Goal: Fn(&MovedPartition, &PartitionPlace) -> bool> MoveWatch<Goal> {
         is_in_place: Goal,
     ) -> Result<Self> {
         let listed = moves::list(cluster, Listing::WithCancelled)?;
-        let (mut targets, mut over) = (BTreeMap::new(), Vec::new());
+        let mut targets = BTreeMap::new();
+        let mut over = Vec::new();
         for partition in partitions {
             match listed.get(partition) {
                 Some(ListedMove::Moving { to, .. }) => _ = targets.insert(partition.clone(), *to),
@@ -74,7 +75,8 @@ impl<Goal: Fn(&MovedPartition, &PartitionPlace) -> bool> MoveWatch<Goal> {
     /// Waits until each partition is in its target group, for `seconds` at most.
     pub fn wait(mut self, cluster: &mut Cluster, seconds: u64) -> Result<()> {
         let began = Instant::now();
-        let (mut report_at, mut failures) = (began + REPORT_PAUSE, Vec::new());
+        let mut report_at = began + REPORT_PAUSE;
+        let mut failures = Vec::new();
         while !self.targets.is_empty() {
             let is_late = began.elapsed().as_secs() >= seconds;
             let reports = report_at <= Instant::now();
@@ -182,8 +184,8 @@ fn places_of<'a>(
 
 /// Fails with the first refusal among the outcomes of a request about a topic's partitions.
 pub fn all_accepted(topic: &str, outcomes: Vec<(i32, Result<()>)>) -> Result<()> {
-    let (all, accepted) =
-        (outcomes.len(), outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).count());
+    let all = outcomes.len();
+    let accepted = outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).count();
     let outcome = outcomes.into_iter().try_for_each(|(number, outcome)| {
         outcome.with_context(|| name(&(topic.to_owned(), number)))
     });

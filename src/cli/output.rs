@@ -86,7 +86,8 @@ pub fn table(
     let widths: Vec<usize> = (0..columns).map(width).collect();
     let mut text = String::new();
     for row in &all {
-        let (start, mut spaces) = (text.len(), indent);
+        let start = text.len();
+        let mut spaces = indent;
         for (cell, width) in row.iter().zip(&widths) {
             text.extend(std::iter::repeat_n(' ', spaces));
             text.push_str(cell);

@@ -86,7 +86,8 @@ impl Position {
                 });
                 offsets.collect()
             };
-            let (firsts, ends) = (ask(EARLIEST)?, ask(LATEST)?);
+            let firsts = ask(EARLIEST)?;
+            let ends = ask(LATEST)?;
             let timed = if let Position::Time(ms) = self { ask(ms)? } else { Vec::new() };
             for (at, key) in keys.into_iter().enumerate() {
                 let timed = timed.get(at).copied();

@@ -200,7 +200,8 @@ fn alter(
     changes: Vec<(&str, Option<f64>)>,
     done: &str,
 ) -> Result<()> {
-    let (count, whom) = (plural(changes.len(), "quota"), shown(entity));
+    let count = plural(changes.len(), "quota");
+    let whom = shown(entity);
     access::alter_quotas(cluster, entity, &changes, false)
         .with_context(|| format!("can't change the quotas of {whom}"))?;
     print(&format!("{whom}: {count} {done}\n"))

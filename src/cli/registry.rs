@@ -124,7 +124,8 @@ impl RegistryArgs {
         connect: &ConnectArgs,
         cluster: Option<&Cluster>,
     ) -> Result<Http> {
-        let (basic, mut tls) = (self.basic_login(named)?, file.tls);
+        let basic = self.basic_login(named)?;
+        let mut tls = file.tls;
         let mut http = Http::new(&named.url, basic.as_ref(), named.is_loopback);
         let has_tls = named.url.to_ascii_lowercase().starts_with("https:");
         ensure!(

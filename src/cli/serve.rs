@@ -39,7 +39,9 @@ pub fn run(args: ServeArgs) -> anyhow::Result<()> {
 /// Starts the web UI, records over HTTP and the schema registry, as far as the node has them.
 fn serve_http(config: &Config, node: Started) {
     let entrance = || Entrance::new(config, &node);
-    let (page, for_rest, for_registry) = (page::server(config, entrance()), entrance(), entrance());
+    let page = page::server(config, entrance());
+    let for_rest = entrance();
+    let for_registry = entrance();
     let rest = node.rest.and_then(|listener| rest::server(config, listener, for_rest));
     let registry = node.registry.and_then(|port| registry::server(config, port, for_registry));
     if let Err(error) =

@@ -89,7 +89,8 @@ pub fn to_text(set: &[Described]) -> String {
         return String::new();
     }
     let rows = set.iter().map(|setting| {
-        let (name, unit) = (printable(&setting.name), with_unit(setting).unwrap_or_default());
+        let name = printable(&setting.name);
+        let unit = with_unit(setting).unwrap_or_default();
         [name, printable(&value(setting)), source(setting).into(), unit]
     });
     table(2, &["SETTING", "VALUE", "SET BY", ""], rows)

@@ -82,7 +82,8 @@ fn add_up(cluster: &mut Cluster, wanted: &WantedClients, mut sum: Sum) -> Result
         cluster.metadata(Some(&[]))?;
     }
     let mut lacks_running_node = false;
-    let (mut left_out, mut has_older) = (Vec::new(), false);
+    let mut left_out = Vec::new();
+    let mut has_older = false;
     for shards in brokers.chunk_by(|it, next| node_of(*it.broker_id) == node_of(*next.broker_id)) {
         let node = node_of(*shards[0].broker_id);
         if shards[0].is_fenced {
@@ -142,7 +143,8 @@ struct Sum {
 
 impl Sum {
     fn add_broker(&mut self, cluster: &mut Cluster, id: i32, wanted: &WantedClients) -> Result<()> {
-        let (broker, mut next) = (cluster.broker(id)?, Some(0));
+        let broker = cluster.broker(id)?;
+        let mut next = Some(0);
         while let Some(from) = next {
             let answer = broker.send(&WantedClients { from, ..wanted.clone() }.request())?;
             check(answer.error_code, answer.error_message.as_ref())?;

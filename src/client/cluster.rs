@@ -115,8 +115,10 @@ impl Cluster {
         login: &Login,
     ) -> anyhow::Result<Cluster> {
         let seed = Connection::open_first_as(bootstrap, timeout, login)?;
-        let (connections, brokers) = (BTreeMap::new(), BTreeMap::new());
-        let (login, bootstrap) = (login.clone(), bootstrap.to_vec());
+        let connections = BTreeMap::new();
+        let brokers = BTreeMap::new();
+        let login = login.clone();
+        let bootstrap = bootstrap.to_vec();
         Ok(Cluster {
             timeout,
             login,
@@ -169,7 +171,8 @@ impl Cluster {
         let will_do = |answer: MetadataResponse| {
             answer.unknown_tagged_fields.get(&UP_TO_DATE_TAG).is_none_or(|told| told[..] == [1])
         };
-        let (began, mut failure) = (Instant::now(), None);
+        let began = Instant::now();
+        let mut failure = None;
         for tried in 1..=CONTROLLER_TRIES {
             let first = self.send_metadata(&request).map(will_do);
             if matches!(first, Ok(true)) {

@@ -27,7 +27,8 @@ pub fn losses(cluster: &mut Cluster, all: &[Changes<'_>]) -> Result<Vec<Loss>> {
         chunks.push(&[]);
     }
     // A topic's loss is only taken from one request. If the topic has changes, it is theirs.
-    let (mut found, mut taken) = (Vec::new(), names(&of_topics));
+    let mut found = Vec::new();
+    let mut taken = names(&of_topics);
     for (number, some) in chunks.into_iter().enumerate() {
         let resources = of_cluster.iter().chain(some);
         let resources = resources.map(|(of, changes)| to_alter(*of, changes.iter().copied()));

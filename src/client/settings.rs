@@ -218,8 +218,8 @@ fn ask(
     let mut found = Vec::new();
     // The documentation says which settings have no effect. It is most of a response, and the same
     // for all resources of a kind, so it is only requested until one has been described.
-    let (mut idle, mut needs_documentation) =
-        (BTreeSet::new(), wanted == WhichSettings::WithEffect);
+    let mut idle = BTreeSet::new();
+    let mut needs_documentation = wanted == WhichSettings::WithEffect;
     for some in all.chunks(RESOURCES_PER_REQUEST) {
         let resources = some.iter().map(|of| of.resource()).map(|(kind, name)| {
             let resource = DescribeConfigsResource::default().with_configuration_keys(keys.clone());

@@ -60,10 +60,12 @@ struct ObjectReader<'a> {
 impl<'a> ObjectReader<'a> {
     /// Reads an object that may have the `allowed` fields, and says which of them it has.
     fn object(&mut self, allowed: FieldSet) -> Option<(JsonRecord, FieldSet)> {
-        let (mut entry, mut given) = (JsonRecord::default(), 0);
+        let mut entry = JsonRecord::default();
+        let mut given = 0;
         self.each_item(*b"{}", |reader| {
             let field = reader.name()?;
-            let (field, is_base64) = (field & !BASE64, field & BASE64 != 0);
+            let is_base64 = field & BASE64 != 0;
+            let field = field & !BASE64;
             if field & (given | !allowed) != 0 {
                 return None;
             }
@@ -142,7 +144,8 @@ impl<'a> ObjectReader<'a> {
 
     /// Reads digits, if they come next. The caller fails at a fraction behind them.
     fn number(&mut self) -> Option<i64> {
-        let (mut number, mut rest) = (0_i64, self.rest);
+        let mut number = 0_i64;
+        let mut rest = self.rest;
         while let [digit @ b'0'..=b'9', behind @ ..] = rest {
             (number, rest) = (number.wrapping_mul(10).wrapping_add((digit - b'0').into()), behind);
         }
@@ -224,7 +227,8 @@ mod tests {
     /// Reads a text, and checks that `parse` makes the same record of the same bytes.
     fn compared(text: &[u8]) -> Option<usize> {
         let ParsedRecord { entry, bytes, line_feeds } = read(text, &mut Strings::default())?;
-        let (object, shown) = (&text[..bytes], text.escape_ascii());
+        let object = &text[..bytes];
+        let shown = text.escape_ascii();
         let defined = parse::entry(object).unwrap_or_else(|why| panic!("{shown}: {why:#}"));
         assert_eq!(format!("{entry:?}"), format!("{defined:?}"), "{shown}");
         assert_eq!(line_feeds as usize, object.iter().filter(|byte| **byte == b'\n').count());

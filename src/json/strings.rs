@@ -20,7 +20,8 @@ impl Strings {
         if self.room.len() < rest.len() + 2 * BLOCK_BYTES {
             self.room.resize(rest.len() + 2 * BLOCK_BYTES, 0);
         }
-        let (room, mut length) = (&mut self.room[..], 0);
+        let room = &mut self.room[..];
+        let mut length = 0;
         loop {
             // Copying a block's size is faster than copying just the plain bytes. So the window has
             // that many bytes behind each byte of its first block.
@@ -32,7 +33,8 @@ impl Strings {
                     &short
                 }
             };
-            let (mut marks, mut from) = (specials(window), 0);
+            let mut marks = specials(window);
+            let mut from = 0;
             while from < BLOCK_BYTES {
                 let at = (marks.trailing_zeros() as usize).min(BLOCK_BYTES);
                 room[length..][..BLOCK_BYTES].copy_from_slice(&window[from..][..BLOCK_BYTES]);

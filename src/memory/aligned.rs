@@ -46,7 +46,8 @@ impl AlignedMemory {
     fn map(bytes: usize, page: usize) -> Option<AlignedMemory> {
         assert!(bytes.is_multiple_of(ENTRY_ALIGN_BYTES), "O_DIRECT moves whole blocks");
         let mapped = NonZero::new(bytes.next_multiple_of(page) + page).expect("a page has bytes");
-        let (access, flags) = (ProtFlags::PROT_READ | ProtFlags::PROT_WRITE, MapFlags::MAP_PRIVATE);
+        let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
+        let flags = MapFlags::MAP_PRIVATE;
         // SAFETY: a new mapping at an address of the kernel's choice touches nothing that is there.
         let mapping = unsafe { mmap_anonymous(None, mapped, access, flags) }.ok()?;
         let start = mapping.as_ptr().cast::<u8>().map_addr(|at| at.next_multiple_of(page));

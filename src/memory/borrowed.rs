@@ -43,7 +43,8 @@ pub struct Borrowed<'a>(&'a [LentPart]);
 pub fn lend(
     ranges: impl IntoIterator<Item = (Rc<DiskBuffer>, Range<usize>)>,
 ) -> (Lender, BorrowedBuffers) {
-    let (mut parts, mut buffers) = (Vec::new(), Vec::<Rc<DiskBuffer>>::new());
+    let mut parts = Vec::new();
+    let mut buffers = Vec::<Rc<DiskBuffer>>::new();
     for (buffer, range) in ranges {
         parts.push(LentPart(&raw const buffer.bytes()[range]));
         if !buffers.last().is_some_and(|last| Rc::ptr_eq(last, &buffer)) {
@@ -128,7 +129,8 @@ mod tests {
     #[test]
     fn a_read_under_way_keeps_its_bytes_and_no_later_one_begins() {
         let (lender, mut borrowed) = lend([(filled(1), 0..3), (filled(2), 10..12)]);
-        let ((begin, begun), (allow, allowed)) = (channel(), channel());
+        let (begin, begun) = channel();
+        let (allow, allowed) = channel();
         let (end, ended) = channel();
         let borrower = std::thread::spawn(move || {
             let first = borrowed.read(|lent| {

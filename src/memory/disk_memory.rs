@@ -349,7 +349,8 @@ mod tests {
         for (least, spread) in [(300 << 10, 1), (33 << 10, 64 << 10), (4 << 10, 4 << 20)] {
             own_thread(move || {
                 reserve_arenas(CACHE_BYTES / ARENA_BYTES);
-                let (mut cache, mut bytes) = (std::collections::VecDeque::new(), 0);
+                let mut cache = std::collections::VecDeque::new();
+                let mut bytes = 0;
                 let mut write = |limit: usize, total: usize| {
                     let sizes = (1_usize..).map(|nth| least + nth * 2_654_435_761 % spread);
                     for size in sizes.take(total / (least + spread / 2)) {

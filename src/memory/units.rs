@@ -50,7 +50,8 @@ impl Units {
     fn search(&mut self, count: usize) -> Option<usize> {
         let all = self.words.len() * WORD_BITS;
         self.first_free = self.next(self.first_free..all, false);
-        let (mut start, mut longest) = (self.first_free, 0);
+        let mut start = self.first_free;
+        let mut longest = 0;
         while start < all {
             let end = self.next(start..all.min(start + count), true);
             if end - start == count {

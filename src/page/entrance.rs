@@ -47,7 +47,8 @@ impl Entrance {
         let ((listener, bound), chosen) =
             all.min_by_key(|((listener, _), _)| rank(listener)).expect("a node has a listener");
         let names = (0..facts.shards.len() as u16).filter_map(|shard| chosen.reach.name_of(shard));
-        let (facts, bound) = (facts.clone(), bound.clone());
+        let facts = facts.clone();
+        let bound = bound.clone();
         Entrance { names: names.collect(), facts, listener, bound, security }
     }
 

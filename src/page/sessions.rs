@@ -110,7 +110,8 @@ mod tests {
 
     #[test]
     fn a_session_ends_without_use_and_at_last_with_it() {
-        let (mut sessions, began) = (Sessions::default(), Instant::now());
+        let mut sessions = Sessions::default();
+        let began = Instant::now();
         sessions.open(identity("ann", "used"), began);
         sessions.open(identity("ann", "unused"), began);
         let mut now = began;
@@ -124,7 +125,8 @@ mod tests {
 
     #[test]
     fn sessions_are_bounded_and_one_user_pushes_out_no_other() {
-        let (mut sessions, now) = (Sessions::default(), Instant::now());
+        let mut sessions = Sessions::default();
+        let now = Instant::now();
         sessions.open(identity("ann", "first"), now);
         let names = || (0..2 * WEB_UI_SESSIONS_MAX).map(|number| number.to_string());
         names().for_each(|token| sessions.open(identity("bob", &token), now));

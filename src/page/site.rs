@@ -150,8 +150,8 @@ impl WebUi {
 
     async fn work_on(&self, request: Request, call: &Call) -> Response {
         let is_login = request.method == "POST" && request.path == "/api/session";
-        let (jobs, shared) =
-            (if is_login { &self.logins } else { &self.jobs }, self.shared.clone());
+        let jobs = if is_login { &self.logins } else { &self.jobs };
+        let shared = self.shared.clone();
         let job = move || match shared.answer(&request) {
             Ok(_) if request.path == SNAPSHOT => shared.metrics.snapshot(),
             Ok(value) => Response::ok("application/json", value.to_string()),

@@ -95,7 +95,8 @@ impl Brokers {
     /// its own, since brokers delay their refusals.
     pub async fn log_in(&self, is_first: bool) -> Result<(), HttpRefusal> {
         let jobs = if is_first { &self.node.first_dials } else { &self.node.own_dials };
-        let (broker, at) = (self.node.first_broker(), self.node.entrance.shard(0));
+        let broker = self.node.first_broker();
+        let at = self.node.entrance.shard(0);
         let link = self.dial(jobs, broker, ConnectionPurpose::Questions, at).await;
         self.is_refused.set(link.as_ref().is_err_and(|refusal| refusal.status == 401));
         let link = link?;

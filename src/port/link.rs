@@ -67,7 +67,8 @@ impl IdleConnection {
     /// Whether the login still counts, and the broker hasn't closed the connection. A batch that is
     /// sent on a closed one would be in doubt for nothing.
     pub fn is_open(&mut self) -> bool {
-        let (mut context, mut byte) = (Context::from_waker(Waker::noop()), [0]);
+        let mut context = Context::from_waker(Waker::noop());
+        let mut byte = [0];
         let read = Pin::new(&mut self.stream).poll_read(&mut context, &mut ReadBuf::new(&mut byte));
         read.is_pending() && self.ends.is_none_or(|ends| Instant::now() < ends)
     }

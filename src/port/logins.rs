@@ -143,7 +143,8 @@ impl<C: LoginState> Logins<C> {
         request: &Request,
         connected: Instant,
     ) -> Result<Rc<C>, HttpRefusal> {
-        let (from, now) = (request.route.client, Instant::now());
+        let from = request.route.client;
+        let now = Instant::now();
         self.admit(from, now).await?;
         if let Some(caller) = &self.anonymous {
             return Ok(caller.clone());
@@ -221,7 +222,9 @@ impl<C: LoginState> Logins<C> {
         {
             all.remove(oldest);
         }
-        let (accepted, checking, used) = (RefCell::new(None), Mutex::new(None), Cell::new(now));
+        let accepted = RefCell::new(None);
+        let checking = Mutex::new(None);
+        let used = Cell::new(now);
         let known = Rc::new(KnownLogin { header: header.into(), accepted, checking, used });
         all.insert(hash, known.clone());
         known
@@ -256,7 +259,8 @@ impl<C: LoginState> Logins<C> {
         let why = "the header Authorization can't be read: send Basic with a user and a password, \
                    or Bearer with a token";
         let credentials = Credentials::parse(header).ok_or_else(|| HttpRefusal::new(401, why))?;
-        let (began, earlier) = (Instant::now(), known.accepted.borrow().clone());
+        let began = Instant::now();
+        let earlier = known.accepted.borrow().clone();
         let (mechanism, outcome) = match earlier {
             Some((caller, mechanism, _)) => {
                 let logged_in = caller.brokers().log_in(false).await;

@@ -89,7 +89,8 @@ impl<C: LoginState> Port<C> {
 
 /// Logs where a port is, and warns if it is open to other machines.
 pub(crate) fn announce(config: &RestConfig, port: &TcpListener, entrance: &Entrance) {
-    let (what, has_tls) = (config.api.words(), entrance.security.rest_id(config.api).is_some());
+    let what = config.api.words();
+    let has_tls = entrance.security.rest_id(config.api).is_some();
     let address = port.local_addr().unwrap_or(config.address);
     tracing::info!("{what} at {}://{address}/", if has_tls { "https" } else { "http" });
     if !config.is_loopback() && (!has_tls || entrance.listener.mechanisms.is_empty()) {

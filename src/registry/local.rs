@@ -24,7 +24,8 @@ impl Local {
     /// The status and the body with which the port would answer a GET by the user of `cluster`.
     pub fn get(&self, path_and_query: &str, cluster: &mut Cluster) -> (u16, Vec<u8>) {
         let (path, query) = path_and_query.split_once('?').unwrap_or((path_and_query, ""));
-        let (host, rights) = (OwnThread(RefCell::new(cluster)), Rights::default());
+        let host = OwnThread(RefCell::new(cluster));
+        let rights = Rights::default();
         let api = Api { schemas: &self.schemas, host: &host, rights: &rights };
         let answer = async { api.read(RoutedRequest::new("GET", path, query)?).await };
         let response = futures_lite::future::block_on(answer).unwrap_or_else(Response::from);

@@ -108,7 +108,8 @@ impl WriteResults {
         Some(match written {
             0 => worst.clone(),
             _ => {
-                let (all, why) = (self.places.len(), &worst.why);
+                let all = self.places.len();
+                let why = &worst.why;
                 let said =
                     format!("only {written} of {all} records are written (see offsets): {why}");
                 HttpRefusal::new(500, said)
@@ -130,7 +131,8 @@ impl WriteResults {
                 })
             }
             (Err(refusal), _) => {
-                let (status, error) = (refusal.status, &refusal.why);
+                let status = refusal.status;
+                let error = &refusal.why;
                 let mut told = json!({
                     "partition": partition, "offset": null, "status": status, "error": error
                 });

@@ -227,10 +227,12 @@ pub fn batch_of<'a>(
     entries: impl Iterator<Item = &'a JsonRecord>,
     producer: BatchProducer,
 ) -> Vec<u8> {
-    let (mut entries, now) = (entries.peekable(), now_ms());
+    let mut entries = entries.peekable();
+    let now = now_ms();
     let base = entries.peek().and_then(|first| first.timestamp).unwrap_or(now);
     let records = entries.map(|entry| {
-        let (key, value) = (entry.key.as_deref(), entry.value.as_deref());
+        let key = entry.key.as_deref();
+        let value = entry.value.as_deref();
         let timestamp_delta_ms = entry.timestamp.unwrap_or(now) - base;
         (NewRecord { key, value, timestamp_delta_ms }, &entry.headers[..])
     });
@@ -255,7 +257,8 @@ mod tests {
     }
 
     fn push(backlog: &mut CallerBacklog) -> oneshot::Receiver<RecordFate> {
-        let ((tell, told), entries) = (oneshot::channel(), vec![JsonRecord::default(); 2]);
+        let (tell, told) = oneshot::channel();
+        let entries = vec![JsonRecord::default(); 2];
         backlog.push(RequestRecords { entries, bytes: 64, deadline: Instant::now(), tell });
         told
     }
@@ -323,7 +326,8 @@ mod tests {
     #[test]
     fn one_bad_part_fails_no_other() {
         let (mut backlog, mut told) = backlog(3);
-        let (bad, good) = (ErrorCode::INVALID_RECORD, ErrorCode::NONE);
+        let bad = ErrorCode::INVALID_RECORD;
+        let good = ErrorCode::NONE;
         for code in [bad, good, bad, bad, good] {
             answer(&mut backlog, code);
         }

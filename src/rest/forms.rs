@@ -50,7 +50,8 @@ pub fn value(query: &mut Query, body: Vec<u8>) -> Result<Vec<JsonRecord>, HttpRe
 pub fn batch(body: &[u8]) -> Result<Vec<JsonRecord>, HttpRefusal> {
     let text = in_utf8(body);
     let mut body = &text[..];
-    let (mut objects, mut entries) = (Objects::default(), Vec::new());
+    let mut objects = Objects::default();
+    let mut entries = Vec::new();
     loop {
         let taken = objects.take(&mut body, usize::MAX);
         let wrong =
@@ -133,7 +134,8 @@ pub fn version_2(
     };
     let entry = |record: &RawValue| -> Result<JsonRecord, String> {
         let record: PostedRecord<'_> = serde_json::from_str(record.get()).map_err(unreadable)?;
-        let (key, value) = (embedded.bytes(record.key)?, embedded.bytes(record.value)?);
+        let key = embedded.bytes(record.key)?;
+        let value = embedded.bytes(record.value)?;
         if partition.zip(record.partition).is_some_and(|(of_path, own)| of_path != own) {
             return Err("it names another partition than the path: leave one out".into());
         }

@@ -66,7 +66,8 @@ impl ReadOptions {
             wait if wait <= REST_WAIT_MAX => Ok(wait),
             _ => Err(format!("give at most {REST_WAIT_MAX:?}, and then ask again")),
         };
-        let (from, partition) = (query.parsed("from", str::parse)?, query.partition()?);
+        let from = query.parsed("from", str::parse)?;
+        let partition = query.partition()?;
         let cursor = query.parsed("cursor", str::parse::<Cursor>)?;
         if let Some(cursor) = &cursor
             && (from.is_some() || partition.is_some() && partition != cursor.only)
@@ -131,7 +132,8 @@ impl Reads {
             None => retry(async || first_cursor(topics, name, &asked).await).await?,
         };
         let mut read = RunningRead { topics, name, asked, cursor, is_stale: false };
-        let (mut wait, mut failing_since) = (Duration::ZERO, None);
+        let mut wait = Duration::ZERO;
+        let mut failing_since = None;
         loop {
             // A round that waits holds no room, since most such rounds find little or nothing.
             let mut room = None;
@@ -143,7 +145,8 @@ impl Reads {
                 Ok(ControlFlow::Continue(found)) => found,
                 Err(refusal) => RoundResult { failure: Some(refusal), ..RoundResult::default() },
             };
-            let (lasted, limit) = (began.elapsed(), read.asked.wait);
+            let lasted = began.elapsed();
+            let limit = read.asked.wait;
             let may_go_on = lasted < limit.max(REST_READ_TIMEOUT);
             wait = Duration::ZERO;
             read.is_stale = found.failure.is_some();
@@ -288,7 +291,9 @@ impl RunningRead<'_> {
                 .iter()
                 .map(|number| ((topic.name.clone(), *number), *self.cursor.offset(*number)));
             let from = Vec::from_iter(from);
-            let (topics, topic, tell) = (self.topics.clone(), topic.clone(), tell.clone());
+            let topics = self.topics.clone();
+            let topic = topic.clone();
+            let tell = tell.clone();
             spawn_local(async move {
                 let fetched = fetch_from(&topics, &topic, leader, &from, options).await;
                 let _ = tell.send((partitions, fetched));
@@ -316,7 +321,8 @@ impl RunningRead<'_> {
         found: &mut RoundResult,
     ) -> Result<(), HttpRefusal> {
         check(fetched.code.0, None)?;
-        let (asked, place) = (&self.asked, (self.name, fetched.partition));
+        let asked = &self.asked;
+        let place = (self.name, fetched.partition);
         let is_full = |found: &RoundResult| {
             found.count >= asked.records_max || found.records.len() >= asked.bytes_max
         };
@@ -361,7 +367,8 @@ impl RunningRead<'_> {
         topic: &UsedTopic,
         partitions: &[i32],
     ) -> Result<Response, HttpRefusal> {
-        let (mut next, mut gaps) = (self.cursor.clone(), Vec::new());
+        let mut next = self.cursor.clone();
+        let mut gaps = Vec::new();
         let firsts = offsets_at(self.topics, topic, partitions, EARLIEST).await?;
         let ends = offsets_at(self.topics, topic, partitions, LATEST).await?;
         for partition in partitions {

@@ -115,7 +115,8 @@ impl RecentTopics {
         if let Some(topic) = self.known(name).filter(|topic| topic.asked > wanted) {
             return Ok(topic);
         }
-        let (asked, own) = (Instant::now(), self.brokers.node.first_broker());
+        let asked = Instant::now();
+        let own = self.brokers.node.first_broker();
         let request = metadata_request(Some(&[name.to_owned()]), if_missing == IfMissing::Create);
         let told = only_topic(self.brokers.metadata(own, &request).await?)?;
         if told.error_code != 0 {

@@ -48,9 +48,12 @@ impl Writers {
             check_schemas(topics, &topic, &entries).await?;
         }
         let writer = self.writer(topics, name, &topic);
-        let (deadline, keyless) = (Instant::now() + REST_WRITE_TIMEOUT, writer.keyless_partition());
-        let (mut parts, mut told) = (Vec::<(i32, RequestRecords)>::new(), Vec::new());
-        let (mut last_parts, mut places) = (BTreeMap::new(), Vec::with_capacity(entries.len()));
+        let deadline = Instant::now() + REST_WRITE_TIMEOUT;
+        let keyless = writer.keyless_partition();
+        let mut parts = Vec::<(i32, RequestRecords)>::new();
+        let mut told = Vec::new();
+        let mut last_parts = BTreeMap::new();
+        let mut places = Vec::with_capacity(entries.len());
         for entry in entries {
             let of_key = |key: &Vec<u8>| partition_of_key(key, topic.leaders.len()) as i32;
             let partition = entry.partition.or(entry.key.as_ref().map(of_key)).unwrap_or(keyless);
@@ -143,8 +146,8 @@ async fn check_schemas(
 
 /// Refuses a record that the topic's leaders would refuse.
 fn check(rules: &WriteRules, entry: &JsonRecord) -> Result<(), HttpRefusal> {
-    let (alone, bytes_max) =
-        (|| batch_of([entry].into_iter(), BatchProducer::NONE), rules.batch_bytes_max);
+    let alone = || batch_of([entry].into_iter(), BatchProducer::NONE);
+    let bytes_max = rules.batch_bytes_max;
     if BATCH_HEADER_BYTES + entry.bytes() > bytes_max
         && let bytes = alone().len()
         && bytes > bytes_max

@@ -48,7 +48,8 @@ pub struct TopicWriter {
 impl TopicWriter {
     pub fn new(topics: Rc<RecentTopics>, topic: Rc<UsedTopic>) -> TopicWriter {
         let (backlogs, busy, producer) = Default::default();
-        let (turn, used) = (Cell::new(fastrand::u32(..) as usize), Cell::new(Instant::now()));
+        let turn = Cell::new(fastrand::u32(..) as usize);
+        let used = Cell::new(Instant::now());
         TopicWriter { topics, topic: RefCell::new(topic), backlogs, busy, producer, turn, used }
     }
 
@@ -60,7 +61,8 @@ impl TopicWriter {
     /// The partition for records without keys. One that has no leader, or is in trouble, is
     /// avoided.
     pub fn keyless_partition(&self) -> i32 {
-        let (topic, backlogs) = (self.topic.borrow(), self.backlogs.borrow());
+        let topic = self.topic.borrow();
+        let backlogs = self.backlogs.borrow();
         let count = topic.leaders.len();
         let first = self.turn.get() % count;
         let is_sound = |partition: &i32| {
@@ -119,7 +121,8 @@ impl TopicWriter {
     /// The partitions that have records for this leader, with the one that has waited longest
     /// first. Those with another leader by now are handed over.
     fn next_round(self: &Rc<Self>, leader: i32) -> Option<Vec<i32>> {
-        let (mut backlogs, now) = (self.backlogs.borrow_mut(), Instant::now());
+        let mut backlogs = self.backlogs.borrow_mut();
+        let now = Instant::now();
         self.used.set(now);
         let mut partitions = self.busy.borrow_mut().remove(&leader)?;
         partitions.retain(|partition| {
@@ -143,7 +146,8 @@ impl TopicWriter {
     /// Sends a batch of each partition. Returns false if one of them has to be tried again. An
     /// error means that nothing was sent.
     async fn round(&self, leader: i32, partitions: &[i32]) -> Result<bool, HttpRefusal> {
-        let (brokers, topic) = (&self.topics.brokers, self.topic.borrow().clone());
+        let brokers = &self.topics.brokers;
+        let topic = self.topic.borrow().clone();
         for partition in partitions {
             self.backlogs.borrow_mut().entry(*partition).or_default().turn_to(topic.id);
         }
@@ -173,7 +177,8 @@ impl TopicWriter {
         let told = BTreeMap::from_iter(told.map(|told| (told.index, told)));
         let is_missing = || HttpRefusal::new(503, "the leader's answer leaves out a partition");
         let why_untold = || answer.as_ref().err().cloned().unwrap_or_else(is_missing);
-        let (mut backlogs, mut has_worked) = (self.backlogs.borrow_mut(), unproven.is_empty());
+        let mut backlogs = self.backlogs.borrow_mut();
+        let mut has_worked = unproven.is_empty();
         for partition in sent.iter().map(|data| data.index) {
             let told = told.get(&partition).copied().ok_or_else(why_untold);
             has_worked &= backlogs.entry(partition).or_default().settle(told);
@@ -186,7 +191,8 @@ impl TopicWriter {
         topic: &UsedTopic,
         partitions: impl Iterator<Item = &'a i32>,
     ) -> ProduceRequest {
-        let (mut backlogs, mut bytes) = (self.backlogs.borrow_mut(), 0);
+        let mut backlogs = self.backlogs.borrow_mut();
+        let mut bytes = 0;
         let mut data = TopicProduceData::default().with_topic_id(Uuid::from_bytes(topic.id.0));
         for partition in partitions {
             let backlog = backlogs.entry(*partition).or_default();

@@ -7,7 +7,8 @@ use super::limits::SCHEMA_DIFF_TIME;
 /// All lines of both texts, each with a sign: `-` if only the old text has it, `+` if only the new
 /// one has it, and else a space.
 pub fn lines(old: &str, new: &str) -> Vec<(char, String)> {
-    let (old, new) = (ended(old), ended(new));
+    let old = ended(old);
+    let new = ended(new);
     let diff = config().diff_lines(&old, &new);
     let signed = diff.iter_all_changes().map(|change| {
         let sign = match change.tag() {
@@ -22,7 +23,8 @@ pub fn lines(old: &str, new: &str) -> Vec<(char, String)> {
 
 /// The differences as `diff -u` prints them, without its heading. Empty if the texts are equal.
 pub fn unified(old: &str, new: &str) -> String {
-    let (old, new) = (ended(old), ended(new));
+    let old = ended(old);
+    let new = ended(new);
     config().diff_lines(&old, &new).unified_diff().to_string()
 }
 

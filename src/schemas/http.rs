@@ -37,7 +37,8 @@ impl Http {
             let user = String::from_utf8_lossy(parts.next().unwrap_or_default());
             Login::of(Mechanism::Plain, &user, Secret::new(parts.next().unwrap_or_default()))
         });
-        let (login, agent) = (login.unwrap_or_default(), OnceLock::new());
+        let login = login.unwrap_or_default();
+        let agent = OnceLock::new();
         Http { url: url.to_owned(), is_loopback, login, agent }
     }
 

@@ -177,7 +177,9 @@ impl<'a> Registry<'a> {
     }
 
     fn parse_until(&self, document: &Document, until: Instant) -> RegistryResult<Schema> {
-        let (bytes, seen, fetched) = (document.text.len(), Vec::new(), Vec::new());
+        let bytes = document.text.len();
+        let seen = Vec::new();
+        let fetched = Vec::new();
         let mut walk = ReferenceWalk { registry: *self, until, bytes, seen, fetched };
         walk.fetch(&document.references)?;
         let referenced = walk.fetched.iter().map(|(name, text)| Referenced { name, text });

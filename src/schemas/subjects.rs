@@ -31,7 +31,8 @@ impl Subjects {
         let Subjects { key, value } = Subjects::usual(topic);
         let Some(Some(all)) = settings.get(topic) else { return Subjects { key, value } };
         let set = |name| value_of(all, name).filter(|set| !set.is_empty()).map(str::to_owned);
-        let (key, value) = (set(KEY_SUBJECT).unwrap_or(key), set(VALUE_SUBJECT).unwrap_or(value));
+        let key = set(KEY_SUBJECT).unwrap_or(key);
+        let value = set(VALUE_SUBJECT).unwrap_or(value);
         Subjects { key, value }
     }
 

@@ -58,7 +58,8 @@ fn decoded(decoder: &Decoder<'_>, value: &[u8]) -> Option<Result<String, String>
 
 #[test]
 fn a_reference_that_two_others_share_is_fetched_once_and_comes_first() {
-    let (mut table, cache) = (Table::default(), Cache::default());
+    let mut table = Table::default();
+    let cache = Cache::default();
     table.add_record(1, "A", &["B", "C"]);
     table.add_record(2, "B", &["D"]);
     table.add_record(3, "C", &["D"]);
@@ -73,7 +74,8 @@ fn a_reference_that_two_others_share_is_fetched_once_and_comes_first() {
 
 #[test]
 fn a_chain_of_references_without_an_end_is_refused() {
-    let (mut table, cache) = (Table::default(), Cache::default());
+    let mut table = Table::default();
+    let cache = Cache::default();
     for id in 1..2 * SCHEMA_REFERENCES_MAX as u32 {
         table.add_record(id, &format!("R{id}"), &[&format!("R{}", id + 1)]);
     }
@@ -84,7 +86,8 @@ fn a_chain_of_references_without_an_end_is_refused() {
 
 #[test]
 fn binary_numbers_cost_few_requests() {
-    let (table, cache) = (Table::default(), Cache::default());
+    let table = Table::default();
+    let cache = Cache::default();
     let decoder = Decoder::new(table.registry(), &cache);
     assert_eq!(decoded(&decoder, &7_i64.to_be_bytes()), None);
     for number in 1..100_i64 {
@@ -95,7 +98,8 @@ fn binary_numbers_cost_few_requests() {
 
 #[test]
 fn unknown_ids_push_no_schema_out_of_the_cache() {
-    let (mut table, cache) = (Table::default(), Cache::default());
+    let mut table = Table::default();
+    let cache = Cache::default();
     table.add_record(1, "A", &[]);
     let last = 2 * SCHEMA_CACHE_ENTRIES_MAX as u32;
     for id in (1..=last).chain([1, last, 2]) {

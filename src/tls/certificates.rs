@@ -82,7 +82,8 @@ impl Certificates {
     /// Checks the files. A certificate that has expired is no error, because a node that starts
     /// with it still serves its other listeners.
     pub fn new(settings: &TlsSettings, files: Files) -> Result<Certificates> {
-        let (mut listeners, mut of_clients) = (Vec::new(), Vec::new());
+        let mut listeners = Vec::new();
+        let mut of_clients = Vec::new();
         for listener in &settings.listeners {
             let Some(tls) = &listener.tls else {
                 listeners.push(None);
@@ -101,7 +102,8 @@ impl Certificates {
             .peer_files
             .as_ref()
             .map(|peer_files| for_nodes(peer_files, of_clients, &files));
-        let (nodes, expiries) = (nodes.transpose()?, expiries(settings, &files)?);
+        let nodes = nodes.transpose()?;
+        let expiries = expiries(settings, &files)?;
         Ok(Certificates { files, listeners, nodes, expiries })
     }
 
@@ -170,15 +172,18 @@ fn for_nodes(peer: &PeerFiles, of_clients: Vec<ClientVerifier>, files: &Files) -
     // checked in both roles here. Its validity period and host names aren't checked.
     let seconds = now().max(own.not_before).min(own.not_after).unsigned_abs();
     let at = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-    let (servers, any_host) = (Servers::new(ca.trusted()?, true)?, ServerName::try_from("node")?);
-    let (own, rest) = (&signs.cert[0], &signs.cert[1..]);
+    let servers = Servers::new(ca.trusted()?, true)?;
+    let any_host = ServerName::try_from("node")?;
+    let own = &signs.cert[0];
+    let rest = &signs.cert[1..];
     verifier
         .verify_client_cert(own, rest, at)
         .and_then(|_| servers.verify_server_cert(own, rest, &any_host, &[], at))
         .map_err(|error| chain.refused(&error))?;
     let mut accepts = server_config(signs, Arc::new(verifier))?;
     accepts.alpn_protocols = vec![NODE_ALPN.to_vec()];
-    let (ca, identity) = (Some(ca.clone()), Some((chain.clone(), key.clone())));
+    let ca = Some(ca.clone());
+    let identity = Some((chain.clone(), key.clone()));
     let dials = ClientTls::new(&ClientSettings { ca, identity, ..ClientSettings::default() })?;
     Ok(ForNodes { accepts: Arc::new(accepts), dials: dials.as_node() })
 }

@@ -296,8 +296,10 @@ fn converse<T>(
     mut socket: &TcpStream,
     mut step: impl FnMut(&[u8], &mut Vec<u8>) -> io::Result<Option<T>>,
 ) -> io::Result<T> {
-    let (began, timeout) = (Instant::now(), socket.read_timeout()?);
-    let (mut wire, mut received) = (vec![0; RECORD_BYTES_MAX], 0);
+    let began = Instant::now();
+    let timeout = socket.read_timeout()?;
+    let mut wire = vec![0; RECORD_BYTES_MAX];
+    let mut received = 0;
     while timeout.is_none_or(|timeout| began.elapsed() < timeout) {
         let mut reply = Vec::new();
         let result = step(&wire[..received], &mut reply);

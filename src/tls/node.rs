@@ -69,7 +69,8 @@ impl NodeTls {
 
     /// Uses the files for new connections, if they have changed. Returns whether they have.
     pub(super) fn replace(&self) -> Result<bool> {
-        let (settings, before) = (&self.0.settings, self.current());
+        let settings = &self.0.settings;
+        let before = self.current();
         let files = certificates::read(settings)?;
         if files == before.files {
             return Ok(false);

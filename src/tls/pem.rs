@@ -142,7 +142,8 @@ impl Pem {
                 self.origin
             );
         };
-        let (mut chain, mut next) = (Vec::new(), Some(own.clone()));
+        let mut chain = Vec::new();
+        let mut next = Some(own.clone());
         while let Some(last) = next {
             rest.retain(|certificate| certificate.der != last.der);
             next = rest

@@ -20,7 +20,8 @@ const WARNING_SECONDS: i64 = 30 * 24 * 3600;
 /// Checks the certificate files regularly, and whenever `bell` receives a message. It never
 /// returns.
 pub fn watch(tls: &NodeTls, bell: &flume::Receiver<()>) {
-    let (mut reminder, mut said) = (Instant::now(), None);
+    let mut reminder = Instant::now();
+    let mut said = None;
     loop {
         if Instant::now() >= reminder {
             reminder = Instant::now() + REMINDER_PERIOD;

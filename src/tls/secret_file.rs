@@ -43,7 +43,8 @@ pub fn read_small_bytes(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 fn read_bounded(reader: impl Read, origin: &str) -> Result<Vec<u8>, String> {
-    let (mut bytes, max) = (Vec::new(), SECURITY_FILE_BYTES_MAX as u64);
+    let mut bytes = Vec::new();
+    let max = SECURITY_FILE_BYTES_MAX as u64;
     let read = reader.take(max + 1).read_to_end(&mut bytes);
     read.map_err(|error| format!("can't read {origin}: {error}"))?;
     if bytes.len() > SECURITY_FILE_BYTES_MAX {

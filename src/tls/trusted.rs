@@ -43,7 +43,8 @@ pub(crate) fn check_server(
     match &listed.only_host {
         Some(name) if name.eq_ignore_ascii_case(&host.to_str()) => Ok(()),
         Some(name) => {
-            let (expected, presented) = (host.to_owned(), vec![name.clone()]);
+            let expected = host.to_owned();
+            let presented = vec![name.clone()];
             Err(CertificateError::NotValidForNameContext { expected, presented }.into())
         }
         None => {

@@ -101,8 +101,8 @@ impl ServerCertVerifier for Servers {
             return self.chains.verify_tls13_signature(message, certificate, signed);
         };
         // rustls can't take the key out of a certificate of X.509 version 1.
-        let (key, algorithms) =
-            (&listed.key_info[..], provider().signature_verification_algorithms);
+        let key = &listed.key_info[..];
+        let algorithms = provider().signature_verification_algorithms;
         verify_tls13_signature_with_raw_key(message, &key.into(), signed, &algorithms)
     }
 
@@ -226,7 +226,8 @@ mod tests {
             let host = host.try_into().unwrap();
             servers.verify_server_cert(certificate.der(), &[], &host, &[], at).is_ok()
         };
-        let (now, late) = (UnixTime::now(), UnixTime::since_unix_epoch(Duration::MAX));
+        let now = UnixTime::now();
+        let late = UnixTime::since_unix_epoch(Duration::MAX);
         let right = (&trusted, "here", now);
         for wrong in [(&foreign, "here", now), (&trusted, "there", now), (&trusted, "here", late)] {
             assert_eq!([right, right, wrong, wrong].map(passes), [true, true, false, false]);

@@ -108,7 +108,8 @@ fn transaction_body(key: i16, version: i16) -> Vec<u8> {
     use describe_producers_request::TopicRequest;
     use txn_offset_commit_request::TxnOffsetCommitRequestTopic;
     use write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-    let (id, group) = (TransactionalId(text("no-id")), GroupId(text("group")));
+    let id = TransactionalId(text("no-id"));
+    let group = GroupId(text("group"));
     let names = ["there", "not-there"].map(text::<TopicName>);
     match key {
         24 => {
@@ -154,7 +155,8 @@ fn transaction_body(key: i16, version: i16) -> Vec<u8> {
 
 /// Requests of a share group, which the first of them creates.
 fn share_body(key: i16, version: i16, id: Uuid) -> Vec<u8> {
-    let (group, flags) = ("shared", Flags::default());
+    let group = "shared";
+    let flags = Flags::default();
     match key {
         76 => frame(version, &beat(group, "member", 0, BOTH)),
         77 => frame(version, &describe_share_group(group)),

@@ -217,7 +217,8 @@ fn who_asks_for_an_assignment_names_the_protocol() {
     let at = broker.connect(PLAINTEXT);
     let sync = sync("g", &member, 1);
     assert_eq!(broker.ask(at, 4, &sync).error_code, 0);
-    let (kind, name) = (Some(text("consumer")), Some(text("range")));
+    let kind = Some(text("consumer"));
+    let name = Some(text("range"));
     for (kind, name, expected) in [
         (None, None, ErrorCode::INCONSISTENT_GROUP_PROTOCOL),
         (kind.clone(), None, ErrorCode::INCONSISTENT_GROUP_PROTOCOL),

@@ -103,7 +103,8 @@ fn with_parts(page: &str) -> String {
     let mut pieces = page.split(BEGIN);
     let mut text = pieces.next().unwrap().to_owned();
     for piece in pieces {
-        let (name, rest) = (piece.split(' ').next().unwrap(), piece.split_once(END).unwrap().1);
+        let name = piece.split(' ').next().unwrap();
+        let rest = piece.split_once(END).unwrap().1;
         let part = match name {
             "apis" => apis(),
             "commands" => commands(),

@@ -182,7 +182,8 @@ fn the_file_of_a_rollback_deletes_only_empty_topics() {
 
 #[test]
 fn a_replication_factor_must_hold_for_each_partition() {
-    let (nodes, dir) = (Nodes::start(3, &["--groups", "2"]), Scratch::new());
+    let nodes = Nodes::start(3, &["--groups", "2"]);
+    let dir = Scratch::new();
     let run =
         |script: &str| Ran::of(shell(script, &dir).env("HUTONG_BOOTSTRAP", nodes.bootstrap()));
     run("hutong topic create t -p 2 -r 3; seq 3 | hutong produce t -p 1").ok();

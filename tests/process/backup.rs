@@ -45,9 +45,11 @@ struct Load {
 
 impl Load {
     fn start(bootstrap: &str) -> Load {
-        let (ledger, committed) = (Ledger::default(), Arc::<Mutex<Committed>>::default());
+        let ledger = Ledger::default();
+        let committed = Arc::<Mutex<Committed>>::default();
         let producer = producer(bootstrap, &IDEMPOTENT, &ledger);
-        let (at, noted) = (bootstrap.to_owned(), Arc::clone(&committed));
+        let at = bootstrap.to_owned();
+        let noted = Arc::clone(&committed);
         let produces = Background::start(move |goes_on| produce(&producer, goes_on));
         let consumes = Background::start(move |goes_on| consume(&at, &noted, goes_on));
         Load { ledger, committed, threads: [produces, consumes] }
@@ -119,7 +121,8 @@ fn refused(from: &Path, to: &Path, more: &[&str]) -> String {
 fn facts(bootstrap: &str) -> (serde_json::Value, serde_json::Value) {
     let told = ask(bootstrap, &format!("topic describe {TOPIC} --json")).ok();
     let told: serde_json::Value = serde_json::from_str(&told).unwrap();
-    let (id, settings) = (told[0]["id"].clone(), told[0]["configs"].clone());
+    let id = told[0]["id"].clone();
+    let settings = told[0]["configs"].clone();
     assert!(id.is_string() && !settings.is_null(), "{told}");
     (id, settings)
 }
@@ -142,7 +145,8 @@ fn compare(bootstrap: &str, before: &Seen, end: &Records) -> BTreeMap<i32, i64> 
     let missing = before.acknowledged.keys().find(|place| !here.contains_key(place));
     assert_eq!(missing, None, "it was acknowledged before the copy was made");
     for (partition, offset) in (0..).zip(committed(bootstrap, GROUP, TOPIC, PARTITIONS)) {
-        let (least, most) = (before.committed[&partition], ends[&partition]);
+        let least = before.committed[&partition];
+        let most = ends[&partition];
         assert!(least <= offset && offset <= most, "{least} <= {offset} <= {most}");
     }
     ends
@@ -161,7 +165,8 @@ fn a_node_is_copied_under_load_and_the_copy_has_all_that_was_acknowledged() {
     assert!(told.starts_with("node 0 is copied to "), "{told}");
     assert!(told.contains(": 1 topic, ") && told.ends_with(" in 2 journals\n"), "{told}");
     load.goes_on(1000);
-    let (end, original) = (load.stop(), facts(&broker.address()));
+    let end = load.stop();
+    let original = facts(&broker.address());
     broker.kill();
 
     let mut copy = Broker::start_in(copy, 2, &["--no-pin"]);
@@ -190,7 +195,8 @@ fn one_node_of_three_is_copied_and_the_copy_goes_on_alone_but_not_among_the_othe
     nodes.all[0].with_topic(TOPIC, PARTITIONS, &[]);
     let load = Load::start(&all);
     let before = load.goes_on(1000);
-    let (copy, from) = (Scratch::new(), nodes.all[1].data_dir());
+    let copy = Scratch::new();
+    let from = nodes.all[1].data_dir();
     let to = copy.path.join("data");
     let other = Broker::small(1, &[]);
     let why = refused(&from, &to, &["--bootstrap", &other.address()]);
@@ -233,7 +239,8 @@ fn a_copy_of_one_node_of_four_names_the_partitions_and_consumer_groups_that_it_l
     let lacks_one =
         |node: &&Broker| (1..4).any(|it| !node.data_dir().join(format!("group-{it}")).exists());
     let from = nodes.all.iter().find(lacks_one).expect("each group has three nodes").data_dir();
-    let (empty, copy) = (Scratch::new(), Scratch::new());
+    let empty = Scratch::new();
+    let copy = Scratch::new();
     let why = refused(&from, &empty.path.join("data"), &["--bootstrap", at]);
     assert!(why.contains("has no record at all") && empty.path.join("data").exists(), "{why}");
 
@@ -259,7 +266,8 @@ fn what_can_be_no_copy_is_refused_and_one_that_was_cut_off_is_none() {
     let broker = Broker::small(1, &[]);
     let mut client = broker.with_topic(TOPIC, 1, &[]);
     client.append(TOPIC, 0..20, 1_000_000);
-    let (from, scratch) = (broker.data_dir(), Scratch::new());
+    let from = broker.data_dir();
+    let scratch = Scratch::new();
     let refuses = |to: &Path, why: &str| {
         let said = refused(&from, to, &[]);
         assert!(said.contains(why) && said.lines().count() == 1, "{said}");

@@ -46,7 +46,8 @@ fn each_wrong_batch_gets_the_error_that_kafka_gives() {
     client.create_topic("small", 1, &[("max.message.bytes", "1000")]);
     let good = three_records();
     let two = [good.clone(), good.clone()].concat();
-    let (most, one_too_many) = (i32::MAX.to_be_bytes(), (good.len() as u32 - 11).to_be_bytes());
+    let most = i32::MAX.to_be_bytes();
+    let one_too_many = (good.len() as u32 - 11).to_be_bytes();
     let cases = [
         ("wrong crc", altered(17, &[1, 2, 3, 4]), CORRUPT_MESSAGE),
         ("a flipped bit", altered(70, &[0xee]), CORRUPT_MESSAGE),

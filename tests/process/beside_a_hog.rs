@@ -87,7 +87,8 @@ fn measure_answers_beside_a_busy_loop() {
             disk.write_all_at(&[1; 4096], 0).unwrap();
             disk.sync_data().unwrap();
         });
-        let (mut durable, mut received) = (histogram(), histogram());
+        let mut durable = histogram();
+        let mut received = histogram();
         let began = Instant::now();
         while began.elapsed() < Duration::from_secs(60) {
             for (acks, took) in [(-1, &mut durable), (RECEIVED, &mut received)] {

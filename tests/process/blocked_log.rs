@@ -26,7 +26,8 @@ struct Unread {
 
 impl Unread {
     fn start(port: u16, pipe_blocks: bool) -> Unread {
-        let (dir, (log, blocking)) = (Scratch::new(), std::io::pipe().unwrap());
+        let dir = Scratch::new();
+        let (log, blocking) = std::io::pipe().unwrap();
         let path = format!("/proc/self/fd/{}", blocking.as_raw_fd());
         let mut filler = File::options().write(true).custom_flags(O_NONBLOCK).open(path).unwrap();
         while filler.write(&[b'\n'; 4096]).is_ok() {}

@@ -135,8 +135,12 @@ impl Broker {
     }
 
     fn new(listen: SocketAddr, dir: Scratch, flags: Vec<String>) -> Broker {
-        let (host, port) = (listen.ip(), listen.port());
-        let (namespace, cgroup, child, log) = (None, None, None, Log::default());
+        let host = listen.ip();
+        let port = listen.port();
+        let namespace = None;
+        let cgroup = None;
+        let child = None;
+        let log = Log::default();
         let timings = "retention=1000";
         Broker {
             host,

@@ -254,7 +254,8 @@ fn a_disk_that_has_filled_up_while_the_bucket_was_away_takes_records_again_by_it
 
 #[test]
 fn a_second_place_reuses_only_a_backup_with_all_commits_and_is_collected_after_an_adoption() {
-    let (broker, place) = (Broker::small(1, &[]), Scratch::new());
+    let broker = Broker::small(1, &[]);
+    let place = Scratch::new();
     broker.with_topic("t", 1, &[]);
     let url = format!("file://{}", place.path.display());
     let is_reused =

@@ -303,7 +303,8 @@ fn a_command_goes_to_the_cluster_that_counts_and_names_the_others() {
         command.args(line.split(' ')).env_clear().envs(variables.iter().copied());
         stderr(&command.stdin(input).output().unwrap())
     };
-    let (file, text) = ("--command-config /dev/stdin", format!("bootstrap.servers={filed}"));
+    let file = "--command-config /dev/stdin";
+    let text = format!("bootstrap.servers={filed}");
     for command in [
         "topic delete t",
         "group list",
@@ -345,7 +346,8 @@ fn a_command_goes_to_the_cluster_that_counts_and_names_the_others() {
     }
 
     // Only a mistake in addresses that count ends the command. The login is read in any case.
-    let (line, wrong) = (format!("topic list {file}"), "bootstrap.servers=${KAFKA}");
+    let line = format!("topic list {file}");
+    let wrong = "bootstrap.servers=${KAFKA}";
     assert!(run(&line, &both[..1], wrong).contains("/dev/stdin: bootstrap.servers has"));
     assert!(run(&format!("{line} {option}"), &[], wrong).contains(&format!("reach {typed}")));
     let text = format!("{text}\nsecurity.protocol=SASL_PLAINTEXT");

@@ -173,7 +173,8 @@ fn in_long_chaos(flags: &str) {
     let until = end_of_chaos();
     let mut done: BTreeMap<&str, u32> = BTreeMap::new();
     while Instant::now() < until {
-        let (first, count) = (dice.roll(NODES), [1, 1, 1, 1, 2, NODES][dice.roll(6)]);
+        let first = dice.roll(NODES);
+        let count = [1, 1, 1, 1, 2, NODES][dice.roll(6)];
         let hit = (first..first + count).map(|node| node % NODES);
         for node in hit.clone() {
             // Only one node is cut off at a time, because two cuts may need the same rule.

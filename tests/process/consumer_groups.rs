@@ -103,7 +103,8 @@ fn share_and_go_on(protocol: Protocol) {
     // A killed member can't say that it leaves: its session must expire first.
     let killed = MemberProcess::start(&bootstrap, protocol, &seen);
     wait_until("a process has a share", PATIENCE, || {
-        let (first, third) = (first.owns(), third.owns());
+        let first = first.owns();
+        let third = third.owns();
         first.is_disjoint(&third) && first.len() + third.len() == 4
     });
     produce(&bootstrap, 900, 1200);

@@ -37,7 +37,8 @@ pub fn journal_entries(data_dir: &Path, group: u32, segments: &[u32]) -> BTreeMa
     let mut entries = BTreeMap::new();
     for &segment in segments {
         let Ok(bytes) = fs::read(segment_path(data_dir, group, segment)) else { continue };
-        let (base, mut at) = (u64::from(segment) * SEGMENT_BYTES, 4096);
+        let base = u64::from(segment) * SEGMENT_BYTES;
+        let mut at = 4096;
         while at < bytes.len()
             && let Some(entry) = Entry::read(&bytes[at..], Position(base + at as u64))
         {

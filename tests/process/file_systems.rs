@@ -16,7 +16,8 @@ fn survives_a_full_disk(mkfs: &str, copy: impl Fn(&str, &str)) -> Option<String>
     let disk = SmallDisk::made_by(&[mkfs], 440 << 20)?;
     let flags = ["--no-pin", "--segment-bytes", "32MiB"];
     let mut broker = Broker::start_in(Scratch::below(disk.path()), 1, &flags);
-    let (mut client, data) = (broker.with_topic("full", 1, &[]), broker.data_dir());
+    let mut client = broker.with_topic("full", 1, &[]);
+    let data = broker.data_dir();
     let end = (0..70).fold(0, |end, _| produce_again(&mut client, end));
     wait_until("segments are made ahead", PATIENCE, || segments(&data, 0).len() > 3);
     broker.stop_cleanly();
@@ -75,7 +76,8 @@ fn a_directory_on_btrfs_survives_a_full_disk_and_the_start_warns() {
 fn the_start_and_the_doctor_name_a_file_system_without_fallocate() {
     let mkfs = ["mkfs.ext4", "-O", "^extent,^64bit"];
     let Some(disk) = SmallDisk::made_by(&mkfs, 300 << 20) else { return };
-    let (data, why) = (disk.path().join("data"), "can't reserve disk space (fallocate)");
+    let data = disk.path().join("data");
+    let why = "can't reserve disk space (fallocate)";
     Ran::of(serve(&data, free_ports(1), 1).arg("--no-pin")).expect(1, why);
     assert!(!data.join("hutong.json").exists());
     hutong(&["doctor", "--json", data.to_str().unwrap()]).expect(1, why);

@@ -36,7 +36,8 @@ impl SmallDisk {
     }
 
     fn try_mount(mkfs: &[&str], bytes: u64) -> Result<SmallDisk, String> {
-        let (image, mounted) = (Scratch::new(), Scratch::new());
+        let image = Scratch::new();
+        let mounted = Scratch::new();
         let file = image.path.join("image");
         File::create(&file).unwrap().set_len(bytes).unwrap();
         let file = file.to_str().unwrap();
@@ -123,7 +124,8 @@ fn a_full_disk_gets_emptier_although_each_segment_has_a_record_that_stays() {
     let mut client = broker.with_topic("full", 1, &[]);
     client.create_topic("quiet", 1, &[]);
     // Together, the rounds write more than the disk holds.
-    let (mut end, mut quiet) = (0, 0);
+    let mut end = 0;
+    let mut quiet = 0;
     for _ in 0..2 {
         for _ in 0..16 {
             quiet = append_when_taken(&mut client, "quiet", quiet, b"stays");
@@ -167,7 +169,8 @@ fn a_directory_from_a_larger_disk_gives_up_its_whole_segments() {
     let Some(disk) = SmallDisk::made_by(&["mkfs.ext4", "-F", "-m", "0"], 640 << 20) else { return };
     let flags = ["--no-pin", "--segment-bytes", "32MiB"];
     let mut broker = Broker::start_in(Scratch::below(disk.path()), 1, &flags);
-    let (mut client, data) = (broker.with_topic("full", 1, &[]), broker.data_dir());
+    let mut client = broker.with_topic("full", 1, &[]);
+    let data = broker.data_dir();
     let end = (0..26).fold(0, |end, _| produce_again(&mut client, end));
     wait_until("segments are made ahead", PATIENCE, || segments(&data, 0).len() == 3);
     broker.stop_cleanly();

@@ -91,7 +91,9 @@ pub struct Member {
 impl Member {
     pub fn start(bootstrap: &str, protocol: Protocol, seen: &Seen) -> Member {
         let owns = Arc::<Mutex<BTreeSet<i32>>>::default();
-        let (bootstrap, seen, owned) = (bootstrap.to_owned(), seen.clone(), Arc::clone(&owns));
+        let bootstrap = bootstrap.to_owned();
+        let seen = seen.clone();
+        let owned = Arc::clone(&owns);
         let thread = Background::start(move |goes_on| {
             let consumer = consumer(&bootstrap, protocol);
             while goes_on() {
@@ -133,8 +135,9 @@ impl MemberProcess {
         kill_with_test(&mut command);
         let mut child = command.spawn().unwrap();
         let has_read = Arc::new(AtomicBool::new(false));
-        let (said, seen, read) =
-            (child.stderr.take().unwrap(), seen.clone(), Arc::clone(&has_read));
+        let said = child.stderr.take().unwrap();
+        let seen = seen.clone();
+        let read = Arc::clone(&has_read);
         std::thread::spawn(move || {
             for line in BufReader::new(said).lines().map_while(Result::ok) {
                 // librdkafka prints there as well, for example when it loses a connection.

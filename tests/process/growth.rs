@@ -76,7 +76,8 @@ fn a_balance_only_succeeds_once_each_group_has_its_planned_leader() {
 
 fn balance_across_a_failed_link() {
     let (nodes, Some(mut network)) = start_nodes() else { return };
-    let (middle, all) = (&nodes[1], bootstrap_of(&nodes));
+    let middle = &nodes[1];
+    let all = bootstrap_of(&nodes);
     middle.with_topic("t", 6, &[]);
     changed(&all, &["balance"]);
     network.cut(0, 2);
@@ -120,7 +121,8 @@ fn more_shards_get_no_groups_that_the_disk_or_the_operator_refuses() {
 fn leaders_leave_an_overloaded_node_by_themselves_and_no_record_is_lost() {
     let any_port = "127.0.0.1:0";
     let nodes = Nodes::start(3, &["--groups", "4", "--page", any_port, "--metrics", any_port]);
-    let (first, all) = (&nodes.all[0], nodes.bootstrap());
+    let first = &nodes.all[0];
+    let all = nodes.bootstrap();
     let load = start_load(&all, &format!("{PERSISTENT} --partitions 3 --rate 3000"));
     wait_for_records(&load, 100);
     for group in ["1", "2", "3"] {

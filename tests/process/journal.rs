@@ -153,7 +153,8 @@ fn assert_inspected(inspected: &Value) {
     let batch_bytes = run["bytes"].as_u64().unwrap();
     // Eight of the ten batches of `orders` aren't needed any more. They stay on disk because
     // `audit`, which comes before them, is still needed.
-    let (kept, trimmed) = (partition(inspected, "audit"), partition(inspected, "orders"));
+    let kept = partition(inspected, "audit");
+    let trimmed = partition(inspected, "orders");
     assert_eq!(kept["pins_bytes"], 8 * batch_bytes);
     assert_eq!(kept["needed_from"], of_audit[0]);
     assert_eq!((&trimmed["log_start"], &trimmed["log_end"]), (&json!(16), &json!(20)));

@@ -38,7 +38,8 @@ fn fill_cache_and(node: &Broker, mut next: i64, bytes: u64, mut work: impl FnMut
 /// Fetches from an offset, and returns how many bytes of the answer came from the disk.
 fn disk_bytes_of_fetch(node: &Broker, offset: i64) -> f64 {
     let uncached = || Scrape::of(node).sum("hutong_uncached_read_bytes_total", &[]);
-    let (mut client, before) = (node.client(), uncached());
+    let mut client = node.client();
+    let before = uncached();
     client.send(&frame_of(FETCH, 1, &fetch("t", 0, offset, 4 << 20, 30_000)));
     assert!(!client.fetched(1).is_empty());
     uncached() - before
@@ -48,7 +49,8 @@ fn disk_bytes_of_fetch(node: &Broker, offset: i64) -> f64 {
 fn by_default_the_process_grows_only_while_a_consumer_is_behind() {
     let node = Broker::small(1, &[&METRICS[..], &["--journal-bytes", "32MiB"]].concat());
     assert!(node.said().contains("the last 5 minutes stay in memory"), "{}", node.said());
-    let (mut producer, mut consumer) = (node.with_topic("t", 1, &[]), node.client());
+    let mut producer = node.with_topic("t", 1, &[]);
+    let mut consumer = node.client();
     let mut read = |offset| {
         consumer.send(&frame_of(FETCH, 1, &fetch("t", 0, offset, 4 << 20, 30_000)));
         assert!(!consumer.fetched(1).is_empty());

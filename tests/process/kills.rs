@@ -65,7 +65,8 @@ fn over_twenty_kills_nothing_acknowledged_is_lost_or_doubled_or_out_of_order() {
     let mut slowest_restart = Duration::ZERO;
     let producers: Vec<_> = (0..PRODUCERS).map(|name| load(&bootstrap, name, &ledger)).collect();
     for kill in 0..KILLS {
-        let (what, before) = (format!("progress before kill {kill}"), ledger.count());
+        let what = format!("progress before kill {kill}");
+        let before = ledger.count();
         wait_until(&what, PATIENCE, || ledger.count() >= before + PROGRESS);
         slowest_restart = slowest_restart.max(broker.kill_and_restart());
     }

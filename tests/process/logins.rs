@@ -225,12 +225,14 @@ fn an_open_listener_is_warned_of_at_each_start() {
 
 #[test]
 fn a_token_whose_header_nests_json_in_texts_is_refused() {
-    let (files, (keys, token)) = (Scratch::new(), new_key("only"));
+    let files = Scratch::new();
+    let (keys, token) = new_key("only");
     let file = files.path.join("keys.json");
     fs::write(&file, keys).unwrap();
     let broker = start(&files, Some(&format!("file://{}", file.display())));
     for dollar in ["$", r"\u0024"] {
-        let (open, close) = ("[".repeat(120), "]".repeat(120));
+        let open = "[".repeat(120);
+        let close = "]".repeat(120);
         let nested = (0..50).fold(String::new(), |inner, _| {
             let text = inner.replace('\\', r"\u005c").replace('"', r"\u0022");
             format!(r#"{open}{{"{dollar}serde_json::private::RawValue":"{text}"}}"#)

@@ -71,9 +71,11 @@ fn filled(old: &Path, whole: &Path) -> Broker {
 #[test]
 fn a_lone_node_has_all_records_or_says_so_whatever_file_is_lost() {
     let scratch = Scratch::new();
-    let (old, whole) = (scratch.path.join("old"), scratch.path.join("whole"));
+    let old = scratch.path.join("old");
+    let whole = scratch.path.join("whole");
     let mut broker = filled(&old, &whole);
-    let (dir, mut refused) = (broker.data_dir(), Vec::new());
+    let dir = broker.data_dir();
+    let mut refused = Vec::new();
     for path in paths_below(&whole) {
         let path = path.strip_prefix(&whole).unwrap();
         for fault in [Fault::Missing, Fault::Empty, Fault::Older] {
@@ -111,9 +113,11 @@ fn a_lone_node_has_all_records_or_says_so_whatever_file_is_lost() {
 #[test]
 fn a_lone_node_goes_on_without_a_folder_once_its_records_are_given_up() {
     let scratch = Scratch::new();
-    let (old, whole) = (scratch.path.join("old"), scratch.path.join("whole"));
+    let old = scratch.path.join("old");
+    let whole = scratch.path.join("whole");
     let mut broker = filled(&old, &whole);
-    let (dir, recover) = (broker.data_dir(), ["cluster", "recover", "--give-up-lost-records"]);
+    let dir = broker.data_dir();
+    let recover = ["cluster", "recover", "--give-up-lost-records"];
     remove(&dir.join("group-0"));
     on(&dir, &recover).expect(1, "group 0, which has the catalog, isn't here");
 
@@ -177,7 +181,8 @@ fn a_backup_of_a_lone_node_hides_no_lost_records() {
 #[test]
 fn a_recovery_names_the_partition_that_had_moved_into_lost_files() {
     let scratch = Scratch::new();
-    let (old, whole) = (scratch.path.join("old"), scratch.path.join("whole"));
+    let old = scratch.path.join("old");
+    let whole = scratch.path.join("whole");
     let mut broker = filled(&old, &whole);
     broker.restart();
     ask(&broker.address(), "topic move t --to-group 1").ok();
@@ -261,9 +266,11 @@ fn a_node_of_a_cluster_installs_snapshots_without_any_of_its_folders() {
         let command = ["produce", "t", "-p", partition, "--bootstrap", &all];
         on(&lines.path.join("lines"), &command).ok();
     }
-    let (emptied, groups) = (&mut nodes.all[0], ["group-0", "group-1", "group-2"]);
+    let emptied = &mut nodes.all[0];
+    let groups = ["group-0", "group-1", "group-2"];
     emptied.kill();
-    let (from, to) = (emptied.data_dir(), lines.path.join("backup"));
+    let from = emptied.data_dir();
+    let to = lines.path.join("backup");
     let back_up = || ask(&all, &format!("backup {} {}", from.display(), to.display()));
     for group in groups.iter().rev() {
         remove(&from.join(group));

@@ -132,7 +132,8 @@ fn the_last_node_becomes_a_cluster_of_its_own_and_another_one_joins_it() {
     // With this node down, an acknowledged record is on both others.
     nodes.at_leader(LONG_PATIENCE, |client| client.produce("t", 0, batch_of(b"kept")).0 == 0);
     nodes.all[2].kill();
-    let (dir, address) = (nodes.all[0].data_dir(), nodes.all[0].address());
+    let dir = nodes.all[0].data_dir();
+    let address = nodes.all[0].address();
     let recover = ["recover", dir.to_str().unwrap(), "--give-up-other-nodes"];
     assert!(refused(&address, &recover).contains("stop that node first"));
     nodes.all[0].stop();
@@ -158,7 +159,8 @@ fn a_backup_that_has_got_more_nodes_since_its_first_start_is_not_new() {
     let mut other = newcomer(&nodes);
     other.spawn();
     let node = &mut nodes.all[0];
-    let (first, second) = (node.address(), other.address());
+    let first = node.address();
+    let second = other.address();
     changed(&first, &["add", &format!("2@{second}")]);
     node.stop();
     let mark = node.data_dir().join("copy");
@@ -173,7 +175,8 @@ fn a_backup_that_has_got_more_nodes_since_its_first_start_is_not_new() {
 fn a_node_that_has_moved_is_found_by_those_who_were_started_as_before() {
     let mut nodes = Nodes::start(3, &[]);
     let all = nodes.bootstrap();
-    let (of_first, of_second) = (nodes.all[0].address(), nodes.all[1].address());
+    let of_first = nodes.all[0].address();
+    let of_second = nodes.all[1].address();
     let nobody = format!("2@127.0.0.1:{}", free_ports(1));
     let said = refused(&all, &["add", &nobody]);
     assert!(said.contains(&format!("node 2 runs at {of_second}")), "{said}");

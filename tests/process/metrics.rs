@@ -148,7 +148,8 @@ fn the_size_of_a_topic_follows_its_compaction() {
     let broker = start(1);
     let mut client = broker.with_topic("prices", 1, &[("segment.ms", "1"), ("retention.ms", "-1")]);
     let batch = |key| build_batch(&[(key, &[7; 100])], 1, record_batch::BatchProducer::NONE);
-    let (keyless, keyed) = (batch(None), batch(Some(&b"tea"[..])));
+    let keyless = batch(None);
+    let keyed = batch(Some(&b"tea"[..]));
     for batch in [&keyless, &keyed, &keyed] {
         assert_eq!(client.produce("prices", 0, batch.clone()).0, 0);
     }

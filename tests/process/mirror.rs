@@ -74,7 +74,8 @@ fn wait_for_words(mirror: &Tool, words: &str) {
 #[test]
 fn the_page_on_a_standby_works_as_it_is_written() {
     let mut sites = Sites::with(&["orders", "jobs"]);
-    let (east, west) = (sites.source.address(), sites.target.address());
+    let east = sites.source.address();
+    let west = sites.target.address();
     let page = include_str!("../../docs/operate/mirror.md");
     let page = page.replace("east:9092", &east).replace("west:9092", &west);
     let commands = page.lines().filter_map(|it| it.strip_prefix("hutong "));
@@ -124,7 +125,8 @@ fn a_source_that_has_lost_records_stops_only_their_partitions() {
         ("remade", "was made anew"),
         ("gone", "no such topic any more"),
     ];
-    let (mut sites, older) = (Sites::with(&causes.map(|it| it.0)), Scratch::new());
+    let mut sites = Sites::with(&causes.map(|it| it.0));
+    let older = Scratch::new();
     let east = sites.source.address();
     write(&sites.source, "good -p 0", 0..1);
     sites.source.stop_cleanly();
@@ -154,8 +156,8 @@ fn a_source_that_has_lost_records_stops_only_their_partitions() {
         assert_eq!(copy, lines(0..20));
     }
     wait_until("the metrics show it", LONG_PATIENCE, || {
-        let (mut socket, mut page) =
-            (TcpStream::connect(("127.0.0.1", port)).unwrap(), String::new());
+        let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        let mut page = String::new();
         socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
         socket.read_to_string(&mut page).unwrap();
         let names = page.lines().filter_map(|it| it.strip_prefix("# TYPE ")?.split(' ').next());
@@ -171,7 +173,8 @@ fn a_source_that_has_lost_records_stops_only_their_partitions() {
 #[test]
 fn deleted_records_are_only_skipped_on_request_and_the_gap_survives_a_restore() {
     let mut sites = Sites::with(&["t", "app-repartition"]);
-    let (mirror, topics) = (sites.start(""), ["t", "app-repartition"]);
+    let mirror = sites.start("");
+    let topics = ["t", "app-repartition"];
     topics.into_iter().for_each(|topic| sites.wait_until_equal(topic));
     drop(mirror);
     for topic in topics {
@@ -179,7 +182,8 @@ fn deleted_records_are_only_skipped_on_request_and_the_gap_survives_a_restore() 
         write(&sites.source, topic, 20..30);
         run(&sites.source.address(), &format!("topic trim {topic} --before 25 --execute"));
     }
-    let (strict, lost) = (sites.start(""), "has deleted the offsets 10 to 24");
+    let strict = sites.start("");
+    let lost = "has deleted the offsets 10 to 24";
     wait_for_words(&strict, lost);
     sites.ask("status").expect(1, lost);
     sites.ask("promote t --wait 0").expect_line(1, "'hutong mirror status'");
@@ -189,7 +193,8 @@ fn deleted_records_are_only_skipped_on_request_and_the_gap_survives_a_restore() 
     wait_for_words(&mirror, lost);
     sites.wait_until_equal("t");
 
-    let (scratch, data) = (Scratch::new(), sites.target.data_dir());
+    let scratch = Scratch::new();
+    let data = sites.target.data_dir();
     let backup = scratch.path.join("copy");
     hutong(&["backup", data.to_str().unwrap(), backup.to_str().unwrap()]).ok();
     write(&sites.source, "t", 30..40);
@@ -205,7 +210,8 @@ fn deleted_records_are_only_skipped_on_request_and_the_gap_survives_a_restore() 
 #[test]
 fn a_topics_delay_holds_the_consumers_of_a_copy_and_not_its_mirror() {
     let sites = Sites::with(&["late", "t"]);
-    let (east, west) = (sites.source.address(), sites.target.address());
+    let east = sites.source.address();
+    let west = sites.target.address();
     run(&east, "topic alter late -c hutong.delay.ms=1d");
     run(&east, "consume t --group billing --from beginning --count 4");
     let _mirror = sites.start("");
@@ -279,12 +285,15 @@ fn malformed_and_huge_responses_only_make_a_mirror_wait() {
     let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
     let front = proxy.local_addr().unwrap().to_string();
     let source = Broker::small(1, &["--advertise", &front]);
-    let (behind, left) = (source.address(), Arc::new(AtomicUsize::new(0)));
+    let behind = source.address();
+    let left = Arc::new(AtomicUsize::new(0));
     let shared = left.clone();
     std::thread::spawn(move || {
         for mut client in proxy.incoming().flatten() {
             let Ok(mut broker) = TcpStream::connect(&behind) else { return };
-            let (from, to, left) = (broker.try_clone(), client.try_clone(), shared.clone());
+            let from = broker.try_clone();
+            let to = client.try_clone();
+            let left = shared.clone();
             std::thread::spawn(move || spoil(from.unwrap(), to.unwrap(), &left));
             std::thread::spawn(move || std::io::copy(&mut client, &mut broker));
         }

@@ -177,7 +177,8 @@ fn kafkas_tools_see_which_brokers_share_a_disk_and_get_their_lists_of_shards_bac
         let told = ask(&all, "topic describe t --json").out;
         let told: serde_json::Value = serde_json::from_str(&told).unwrap_or_default();
         plan.iter().enumerate().all(|(number, list)| {
-            let (partition, brokers) = (&told[0]["partitions"][number], serde_json::json!(list));
+            let partition = &told[0]["partitions"][number];
+            let brokers = serde_json::json!(list);
             partition["leader"] == list[0]
                 && partition["replicas"] == brokers
                 && partition["isr"] == brokers

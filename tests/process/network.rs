@@ -141,7 +141,8 @@ fn connect(node: usize) -> Result<Namespace, String> {
         Namespace::new().map_err(|error| format!("no namespace for a node: {error}"))?;
     let path = namespace.path();
     ip(&format!("link add wire-{node} type veth peer name wire netns {path}"))?;
-    let (here, there) = (end(node, 1), end(node, 2));
+    let here = end(node, 1);
+    let there = end(node, 2);
     ip(&format!("address add {here}/30 dev wire-{node}"))?;
     ip(&format!("link set wire-{node} up"))?;
     std::thread::scope(|scope| {

@@ -114,7 +114,8 @@ fn a_follower_catches_up_on_more_than_the_leaders_cache_holds() {
 #[test]
 fn damaged_nodes_repair_each_other_and_answer_no_stranger() {
     let dir = Scratch::new();
-    let (ca, other) = (Ca::new(&dir.path, "nodes"), Ca::new(&dir.path, "other"));
+    let ca = Ca::new(&dir.path, "nodes");
+    let other = Ca::new(&dir.path, "other");
     let own = ca.issue("node");
     // Of two nodes, both have each acknowledged record.
     let mut nodes = Nodes::start(2, &peer_flags(&ca, &own));
@@ -175,7 +176,8 @@ fn the_certificate_of_a_client_never_makes_a_node() {
     let between = ca.below("between");
     // The files of the two CAs don't show that this one stands below the other.
     let clients = between.below("clients");
-    let (own, alice) = (ca.issue("node"), clients.issue("alice"));
+    let own = ca.issue("node");
+    let alice = clients.issue("alice");
     let trusting = |clients| {
         let auth = ["--ssl-client-auth", "required", "--ssl-ca", clients];
         [&ssl_flags(&own)[..], &peer_flags(&ca, &own), &auth].concat()
@@ -185,7 +187,8 @@ fn the_certificate_of_a_client_never_makes_a_node() {
     assert_no_start(&peer_flags(&clients, &own), "node.crt: its certificate isn't signed by");
 
     let nodes = Nodes::start(2, &trusting(clients.path()));
-    let (node, client) = (&nodes.all[1], ca.client(Some(&alice)));
+    let node = &nodes.all[1];
+    let client = ca.client(Some(&alice));
     connect(node, &client).unwrap();
     assert_refused(
         connect_as_admin(node, Some(client.as_node())),

@@ -34,7 +34,8 @@ pub fn finish_whole(running: Running) -> Report {
 /// Waits until this many more records are acknowledged and read. A run that has failed says why.
 pub fn wait_for_records(running: &Running, records: u64) {
     let progress = &running.progress;
-    let (acknowledged, read) = (progress.acknowledged() + records, progress.read() + records);
+    let acknowledged = progress.acknowledged() + records;
+    let read = progress.read() + records;
     let by = Instant::now() + LONG_PATIENCE;
     while progress.acknowledged() < acknowledged || progress.read() < read {
         assert!(!running.is_finished(), "the load has ended: {:?}", progress.failure());

@@ -132,7 +132,8 @@ impl<S: Read + Write> RawClient<S> {
 
     /// Makes a topic. Leadership may just be moving, as after a start: then it tries again.
     pub fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
-        let (request, mut asked) = (&create_topic(name, partitions, configs), false);
+        let request = &create_topic(name, partitions, configs);
+        let mut asked = false;
         wait_until("the topic is made", ANSWER_TIMEOUT, || {
             let response = self.call(5, request);
             let topic = &response.topics[0];

@@ -26,7 +26,8 @@ fn batch(delays: impl Iterator<Item = i64>) -> Vec<u8> {
 /// records, so that the caches are as full.
 fn after_work(delays: bool) -> Broker {
     let broker = Broker::start(1, &["--metrics", "127.0.0.1:0"]);
-    let (at, batches) = (&broker.address(), REMINDERS / PER_BATCH);
+    let at = &broker.address();
+    let batches = REMINDERS / PER_BATCH;
     let longest = if delays { 720 * HOUR_MS } else { 0 }.to_string();
     let mut client = broker.with_topic("t", 1, &[("hutong.delay.max.ms", &longest)]);
     if !delays {

@@ -241,7 +241,8 @@ fn a_copy_of_a_node_is_compared_as_well() {
 #[test]
 fn a_node_that_finds_damage_at_its_start_takes_part_when_another_has_repaired_it() {
     let (mut nodes, leads) = filled("0");
-    let (away, other) = ((leads + 1) % 3, (leads + 2) % 3);
+    let away = (leads + 1) % 3;
+    let other = (leads + 2) % 3;
     wait_until("it has all", PATIENCE, || {
         position(&nodes.all[away], "apply") == position(&nodes.all[leads], "apply")
     });
@@ -276,7 +277,8 @@ fn nodes_that_are_all_damaged_after_a_loss_of_power_repair_each_other() {
     });
     nodes.all.iter_mut().for_each(Broker::kill);
     // The third node stays down, so neither of the two that start has an undamaged journal.
-    let (one, other) = ((leads + 1) % 3, (leads + 2) % 3);
+    let one = (leads + 1) % 3;
+    let other = (leads + 2) % 3;
     for (node, numbers) in [(one, [12, 20, 21]), (other, [13, 22, 30])] {
         lose_checkpoints(&nodes.all[node]);
         numbers.iter().for_each(|number| find(&nodes.all[node], *number).flip());
@@ -298,7 +300,8 @@ fn nodes_that_are_all_damaged_after_a_loss_of_power_repair_each_other() {
 #[test]
 fn a_node_that_waits_gives_what_it_has_to_one_that_runs() {
     let (mut nodes, leads) = filled("64MiB");
-    let (waits, runs) = ((leads + 1) % 3, (leads + 2) % 3);
+    let waits = (leads + 1) % 3;
+    let runs = (leads + 2) % 3;
     wait_until("all have all on disk", PATIENCE, || {
         let lag = |of: usize| position(&nodes.all[of], "apply");
         lag(waits) == lag(leads) && lag(runs) == lag(leads)

@@ -8,8 +8,10 @@ use crate::program::ask;
 
 #[test]
 fn a_file_that_asks_for_two_replicas_is_content_with_three() {
-    let (nodes, dir) = (Nodes::start(3, &[]), Scratch::new());
-    let (at, file) = (nodes.bootstrap(), dir.path.join("topics.toml"));
+    let nodes = Nodes::start(3, &[]);
+    let dir = Scratch::new();
+    let at = nodes.bootstrap();
+    let file = dir.path.join("topics.toml");
     ask(&at, "topic create first --replication-factor 2").expect(0, "3 replicas");
     fs::write(&file, "topics.first.replication-factor = 2\ntopics.second.replication-factor = 2")
         .unwrap();

@@ -99,7 +99,8 @@ impl Scrape {
         for count in self.samples.iter().filter(|sample| sample.name.ends_with("_count")) {
             let family = count.name.strip_suffix("_count").unwrap();
             let bucket = format!("{family}_bucket");
-            let (mut last, mut bound) = (0.0, f64::NEG_INFINITY);
+            let mut last = 0.0;
+            let mut bound = f64::NEG_INFINITY;
             for sample in self.samples.iter().filter(|sample| sample.name == bucket) {
                 let mut labels = sample.labels.clone();
                 let le = labels.remove("le").expect("a bucket has a bound");

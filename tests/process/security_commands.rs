@@ -122,7 +122,8 @@ fn certificates_are_made_and_never_replaced_unasked() {
     tool.fails("cert create-ca tls", "exists");
     let create = "cert create-node tls --name n.1 --host *.Example.test,[::1] --host 127.0.0.1";
     tool.ok(create);
-    let (ca, node) = (tool.json("cert show tls/ca.crt"), tool.json("cert show tls/n.1.crt"));
+    let ca = tool.json("cert show tls/ca.crt");
+    let node = tool.json("cert show tls/n.1.crt");
     assert_eq!(node[0]["hosts"], json!(["*.example.test", "::1", "127.0.0.1"]));
     assert_eq!(node[0]["uses"], json!(["server", "client"]));
     assert_eq!(node[0]["issuer"], ca[0]["subject"]);
@@ -183,7 +184,8 @@ fn a_certificate_is_a_login_and_status_needs_none() {
 fn users_are_made_changed_and_deleted() {
     let mut site =
         Site::start("SASL_SSL", "--sasl-enabled-mechanisms SCRAM-SHA-256,SCRAM-SHA-512,PLAIN");
-    let (admin, ann) = (site.tool(ADMIN), site.tool(ANN));
+    let admin = site.tool(ADMIN);
+    let ann = site.tool(ANN);
     admin.fails("user password ann", "there is no user");
     admin.ok("user create ann --super --iterations 4096");
     admin.fails("user create User:ann --new-password-file admin.txt", "exists");
@@ -225,7 +227,8 @@ fn users_are_made_changed_and_deleted() {
 #[test]
 fn acls_take_effect_as_they_are_explained() {
     let site = Site::start("SASL_SSL", "");
-    let (admin, ann) = (site.tool(ADMIN), site.tool(ANN));
+    let admin = site.tool(ADMIN);
+    let ann = site.tool(ANN);
     admin.ok("user create ann");
     admin.ok("acl disable");
     admin.fails("acl produce ann --topic t", "hutong acl enable");
@@ -283,7 +286,8 @@ fn quotas_are_set_listed_and_removed() {
     tool.fails("quota set --default-ip --producer-byte-rate 1", "INVALID_REQUEST");
     tool.says("quota list", "10 MiB");
     tool.says("quota remove --for-user ann producer-byte-rate", "1 quota removed");
-    let (pair, rate) = (json!({"user": "ann", "client-id": null}), "controller_mutation_rate");
+    let pair = json!({"user": "ann", "client-id": null});
+    let rate = "controller_mutation_rate";
     let alone = json!({"entity": {"user": "ann"}, "quotas": {"consumer_byte_rate": 1024.0}});
     let both = json!([{"entity": pair, "quotas": {rate: 0.5}}, alone]);
     assert_eq!(tool.json("quota list --for-user ann"), both);
@@ -297,8 +301,8 @@ fn a_connection_outlives_its_session() {
     let site = Site::start("SASL_PLAINTEXT", "--connections-max-reauth-ms 2000");
     let properties =
         "security.protocol=SASL_PLAINTEXT\nsasl.username=admin\nsasl.password=admin's password";
-    let (at, login) =
-        (site.broker.address().parse().unwrap(), Login::from_properties(properties).unwrap());
+    let at = site.broker.address().parse().unwrap();
+    let login = Login::from_properties(properties).unwrap();
     let mut connection = Connection::open_as(&at, Duration::from_secs(60), &login).unwrap();
     std::thread::sleep(connection.session().unwrap() + Duration::from_millis(100));
     assert_eq!(connection.send(&MetadataRequest::default()).unwrap().brokers.len(), 1);

@@ -24,7 +24,8 @@ fn sigterm_in_the_middle_of_a_load_ends_well_and_keeps_what_was_acknowledged() {
     let acknowledged = Mutex::new(vec![Vec::new(); 2]);
     let (status, took) = std::thread::scope(|scope| {
         for shard in 0..2 {
-            let (address, acknowledged) = (broker.shard_address(shard), &acknowledged);
+            let address = broker.shard_address(shard);
+            let acknowledged = &acknowledged;
             scope.spawn(move || load(&address, acknowledged));
         }
         wait_until("a load on both shards", PATIENCE, || {
@@ -132,7 +133,8 @@ fn a_disk_too_small_for_its_journals_is_told_before_anything_is_written() {
 #[test]
 fn a_failed_lookup_ends_with_code_1_so_that_systemd_tries_again() {
     // No name server is asked for a name with so long a label.
-    let (scratch, at) = (Scratch::new(), format!("{}.invalid:9092", "a".repeat(64)));
+    let scratch = Scratch::new();
+    let at = format!("{}.invalid:9092", "a".repeat(64));
     for flag in ["--listen=", "--peers=0@", "--listeners=PLAINTEXT://", "--metrics=", "--page="] {
         let mut command = Command::new(HUTONG);
         command.args(["serve", &format!("{flag}{at}")]);

@@ -65,7 +65,8 @@ pub fn assert_no_start(flags: &[&str], words: &str) {
 fn frames_of_all_sizes_pass_in_both_directions() {
     let dir = Scratch::new();
     let ca = Ca::new(&dir.path, "ca");
-    let (broker, tls) = (start(&ca.below("between").issue("node"), &[]), ca.client(None));
+    let broker = start(&ca.below("between").issue("node"), &[]);
+    let tls = ca.client(None);
     let mut client = connect(&broker, &tls).unwrap();
     client.create_topic("t", 1, &[]);
     // All requests leave together, so frames and records end at different places.
@@ -101,7 +102,8 @@ fn both_sides_are_told_when_tls_meets_plain_text() {
     let dir = Scratch::new();
     let ca = Ca::new(&dir.path, "ca");
     let secured = start(&ca.issue("node"), &[]);
-    let (mut client, mut answer) = (secured.client(), Vec::new());
+    let mut client = secured.client();
+    let mut answer = Vec::new();
     client.send(&frame_of(0, 0, &ApiVersionsRequest::default()));
     client.stream.read_to_end(&mut answer).unwrap();
     assert!(is_tls_record(&answer), "{answer:?}");
@@ -118,7 +120,8 @@ fn both_sides_are_told_when_tls_meets_plain_text() {
 #[test]
 fn a_client_needs_a_valid_certificate_that_the_rules_give_a_name() {
     let dir = Scratch::new();
-    let (ca, other) = (Ca::new(&dir.path, "ca"), Ca::new(&dir.path, "other"));
+    let ca = Ca::new(&dir.path, "ca");
+    let other = Ca::new(&dir.path, "other");
     let flags = ["--ssl-ca", ca.path(), "--ssl-client-auth", "required", "--audit-log", "stderr"];
     let rules = ["--ssl-principal-mapping-rules", "RULE:^CN=app-(.*)$/$1/U"];
     let mut broker = start(&ca.issue("node"), &[&flags[..], &rules].concat());
@@ -151,7 +154,8 @@ fn a_client_needs_a_valid_certificate_that_the_rules_give_a_name() {
 #[test]
 fn certificates_are_swapped_while_the_node_runs() {
     let dir = Scratch::new();
-    let (old, new) = (Ca::new(&dir.path, "old"), Ca::new(&dir.path, "new"));
+    let old = Ca::new(&dir.path, "old");
+    let new = Ca::new(&dir.path, "new");
     let own = old.issue_for("node", &["127.0.0.1"], -1);
     let broker = start(&own, &[]);
     let reload = |words| {

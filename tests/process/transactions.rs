@@ -119,7 +119,8 @@ fn assert_refused(at: &str, line: &str, part: &str) {
 #[test]
 fn records_and_offsets_count_if_committed_and_not_if_aborted_or_fenced() {
     let (_broker, at) = &start(&[]);
-    let (old, member) = (Writer::new(at, "writer"), &member(at, GROUP));
+    let old = Writer::new(at, "writer");
+    let member = &member(at, GROUP);
     old.begin("first").stage(member, 1).commit();
     assert_eq!(offset(member), Offset::Offset(1));
     old.begin("aborted").stage(member, 2).abort();

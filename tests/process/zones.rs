@@ -79,7 +79,8 @@ fn a_node_that_has_lost_its_disk_comes_back_with_the_options_that_it_had() {
         start_load(&nodes.bootstrap(), &format!("--partitions 6 --rate 500 {PERSISTENT}"));
     for (lost, new) in [(2, 4), (4, 5)] {
         wait_for_records(&running, RECORDS);
-        let (others, node) = (nodes.all[0].address(), &mut nodes.all[1]);
+        let others = nodes.all[0].address();
+        let node = &mut nodes.all[1];
         node.kill();
         node.lose_disk(Scratch::new());
         let add = format!("{new}@{}", node.address());

@@ -26,7 +26,8 @@ pub fn of_crate(lib: &str) -> BTreeSet<Vec<String>> {
         .map(|(own, path)| (path, imported(own, path).into_iter().filter_map(file_of).collect()))
         .collect();
     let reach = |from| {
-        let (mut reached, mut next) = (BTreeSet::new(), vec![from]);
+        let mut reached = BTreeSet::new();
+        let mut next = vec![from];
         while let Some(file) = next.pop() {
             next.extend(imports[file].iter().filter(|it| reached.insert(**it)));
         }

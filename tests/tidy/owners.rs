@@ -64,7 +64,9 @@ fn only_the_turn_and_the_reports_see_the_whole_shard() {
 
 #[test]
 fn owners_change_only_what_the_table_allows() {
-    let (files, mut broken, mut used) = (shard_files(), Vec::new(), BTreeSet::new());
+    let files = shard_files();
+    let mut broken = Vec::new();
+    let mut used = BTreeSet::new();
     let parts = parts_of_owners(&files);
     for file in &files {
         let folder = folder_in_shard(file);
@@ -107,8 +109,8 @@ fn the_code_map_has_the_table_of_owners() {
         let folders = Vec::from_iter(folders.iter().map(|folder| format!("`{folder}/`")));
         let others = Vec::from_iter(may_change.iter().map(|other| format!("`{other}`")));
         let others = if others.is_empty() { "nothing".into() } else { others.join(", ") };
-        let (front, end) =
-            (format!("| `{name}` | {} |", folders.join(", ")), format!("| {others} |"));
+        let front = format!("| `{name}` | {} |", folders.join(", "));
+        let end = format!("| {others} |");
         if !map.lines().any(|line| line.starts_with(&front) && line.ends_with(&end)) {
             broken.push(format!("no row reads: {front} ... {end}"));
         }

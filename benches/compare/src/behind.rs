@@ -123,11 +123,13 @@ pub fn pause(
     row: &mut Row,
 ) -> anyhow::Result<()> {
     let [lead, pause, limit] = plan(load, times, absence);
-    let (resumed, end) = (lead + pause, lead + pause + limit + IN_A_ROW);
+    let resumed = lead + pause;
+    let end = lead + pause + limit + IN_A_ROW;
     let more = format!("load.pause.from={lead} load.pause.until={resumed}");
     let mut live = Live::start(place, broker, (topic, load), end, &more)?;
     live.until(broker, |seconds| seconds.len() >= resumed)?;
-    let (began, cpu_before) = (Instant::now(), live.client.cpu_seconds());
+    let began = Instant::now();
+    let cpu_before = live.client.cpu_seconds();
     live.until(broker, |seconds| seconds.len() >= end || back_after(seconds, resumed).is_some())?;
     let client_cpus = (live.client.cpu_seconds() - cpu_before) / began.elapsed().as_secs_f64();
     row.set(Figure::ClientCpus, client_cpus);
@@ -145,7 +147,8 @@ pub fn pause(
 /// The seconds from `resumed` until the consumer stays on time. It must also have as many records
 /// as were acknowledged a second earlier, since a partition that it doesn't get has no latency.
 fn back_after(seconds: &[Second], resumed: usize) -> Option<usize> {
-    let (mut acknowledged, mut received) = (0.0, 0.0);
+    let mut acknowledged = 0.0;
+    let mut received = 0.0;
     let is_on_time = |second: &Second| {
         received += second.received;
         let has_all = received >= acknowledged;
@@ -184,7 +187,9 @@ pub fn restart(
     broker.wait_until("miss its node", |broker| is_in_sync(broker).is_ok_and(|is_so| !is_so))?;
     live.until(broker, |seconds| seconds.len() >= lead + away)?;
     broker.start_next(place)?;
-    let (started, mut good_looks, mut answered) = (Instant::now(), Vec::new(), Instant::now());
+    let started = Instant::now();
+    let mut good_looks = Vec::new();
+    let mut answered = Instant::now();
     let may_be_back = || started.elapsed().as_secs_f64() <= limit as f64;
     while good_looks.len() < IN_A_ROW && (may_be_back() || !good_looks.is_empty()) {
         let next = Instant::now() + Duration::from_secs(1);
@@ -231,7 +236,8 @@ mod tests {
 
     #[test]
     fn a_consumer_is_back_when_it_has_all_records_and_stays_on_time() {
-        let (paused, good) = ([(10, 9), (0, 0), (0, 0)], [(10, 9); IN_A_ROW]);
+        let paused = [(10, 9), (0, 0), (0, 0)];
+        let good = [(10, 9); IN_A_ROW];
         let back =
             |after: &[(u32, u64)]| back_after(&seconds(&[&paused, after, &good].concat()), 3);
         assert_eq!(back(&[(20, 2000), (20, 900)]), Some(2));

@@ -86,7 +86,9 @@ impl Broker {
         let mut login = vec!["--bootstrap".to_owned(), at.join(",")];
         login.extend(tls.iter().flat_map(|tls| ["--ssl-ca".to_owned(), tls.ca()]));
         let bucket = setup.has_bucket.then(|| Scratch::new(place.work.path().join("bucket")));
-        let (nodes, commands, bucket) = (Vec::new(), Vec::new(), bucket.transpose()?);
+        let nodes = Vec::new();
+        let commands = Vec::new();
+        let bucket = bucket.transpose()?;
         let mut broker =
             Broker { setup, nodes, commands, login, at: at.join(","), disk, other_disks, bucket };
         // A new node of Hutong measures its disk.
@@ -97,7 +99,8 @@ impl Broker {
         };
         for index in 0..setup.nodes {
             let disk = broker.disks().nth(index).unwrap_or(&broker.disk);
-            let (folder, tls) = (disk.path(), tls.as_ref());
+            let folder = disk.path();
+            let tls = tls.as_ref();
             let command = if setup.system.is_hutong() {
                 let mut command = hutong(place, setup.system, &at, index, tls);
                 command.arg("--data-dir").arg(folder.join(format!("hutong-{index}")));
@@ -129,7 +132,8 @@ impl Broker {
     /// # Errors
     /// A sentence: its program can't be run.
     pub fn start_next(&mut self, place: &Workbench) -> anyhow::Result<()> {
-        let (index, title) = (self.nodes.len(), self.setup.system.title());
+        let index = self.nodes.len();
+        let title = self.setup.system.title();
         let log = place.work.path().join(format!("node-{index}.log"));
         self.nodes.push(Process::start(title, &mut self.commands[index], &log)?);
         Ok(())
@@ -205,7 +209,8 @@ impl Broker {
             go_on()?;
             self.check()?;
             if Instant::now() > deadline {
-                let (title, said) = (self.setup.system.title(), self.nodes[0].last_words());
+                let title = self.setup.system.title();
+                let said = self.nodes[0].last_words();
                 bail!("{title} did not {what} within {} s: {said}", TIMEOUT.as_secs());
             }
             sleep(LOOK);

@@ -8,7 +8,8 @@ use crate::system::System;
 pub fn claim(ours: &Measured, theirs: &Measured) -> Option<f64> {
     let ratio = ours.all / theirs.all;
     let factor = ratio.max(1.0 / ratio);
-    let ((our_low, our_high), (their_low, their_high)) = (ours.range(), theirs.range());
+    let (our_low, our_high) = ours.range();
+    let (their_low, their_high) = theirs.range();
     let are_apart = our_high < their_low || their_high < our_low;
     let are_steady = our_high / our_low < factor && their_high / their_low < factor;
     let have_rounds = ours.rounds.len() > 1 && theirs.rounds.len() > 1;
@@ -309,7 +310,8 @@ mod tests {
             let reached = aim.reached(&results(&[("pause", System::Hutong, ours, &[50.0]), kafka]));
             reached.map(|reached| (reached.measured.is_some(), reached.verdict)).unwrap()
         };
-        let (back, not_back) = (Figure::Back, Figure::NotBackAfter);
+        let back = Figure::Back;
+        let not_back = Figure::NotBackAfter;
         assert_eq!(reached(back, back), (true, "met"));
         assert_eq!(reached(back, not_back), (false, "met: Kafka wasn't back"));
         assert_eq!(reached(not_back, back), (false, "missed: Hutong wasn't back"));

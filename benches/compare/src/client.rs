@@ -99,7 +99,8 @@ impl Report {
     pub fn percentile(&self, tag: &str, intervals: Range<usize>, part: f64) -> Option<f64> {
         let mut all: Vec<(u64, u64)> = self.within(tag, intervals.clone()).collect();
         all.sort_unstable();
-        let (rank, mut seen) = ((self.count(tag, intervals) as f64 * part).ceil() as u64, 0);
+        let rank = (self.count(tag, intervals) as f64 * part).ceil() as u64;
+        let mut seen = 0;
         all.into_iter().find_map(|(ns, times)| {
             seen += times;
             (seen >= rank).then_some(ns as f64)
@@ -208,7 +209,8 @@ pub fn start(
     if let Client::Own(_) = load.client {
         if load.client == Client::Own("mixed") {
             // These words are the lines of a file.
-            let (file, lines) = (work.join("workload.toml"), words.split_whitespace().skip(1));
+            let file = work.join("workload.toml");
+            let lines = words.split_whitespace().skip(1);
             put(&file, &lines.collect::<Vec<_>>().join("\n"))?;
             command.arg("mixed").arg(file).arg(format!("--interval={}ms", times.interval_ms));
         } else {
@@ -233,7 +235,8 @@ pub fn topic(load: &Load, system: System) -> String {
 /// The client's arguments, without broker and topic.
 fn words(load: &Load, times: Times, system: System) -> String {
     let Load { partitions, record_bytes, records, rate, options, .. } = *load;
-    let (ms, intervals) = (times.interval_ms, times.intervals() as u64);
+    let ms = times.interval_ms;
+    let intervals = times.intervals() as u64;
     let Client::Own(command) = load.client else {
         let reader = match load.reader {
             Reader::None => "none",

@@ -48,7 +48,8 @@ impl Disk {
     /// # Errors
     /// A sentence on what is missing.
     pub fn new(kind: Kind, folder: PathBuf, bytes: u64, cpu: usize) -> anyhow::Result<Disk> {
-        let (path, image) = (folder.join("disk"), folder.join("image"));
+        let path = folder.join("disk");
+        let image = folder.join("image");
         let mut disk = Disk {
             path,
             number: String::new(),
@@ -197,7 +198,8 @@ pub fn evict(folder: &Path) -> anyhow::Result<()> {
 
 /// All files and folders.
 pub fn files(folder: &Path) -> Vec<PathBuf> {
-    let (mut found, mut next) = (vec![folder.to_owned()], 0);
+    let mut found = vec![folder.to_owned()];
+    let mut next = 0;
     while let Some(path) = found.get(next) {
         let entries = fs::read_dir(path).into_iter().flatten().flatten();
         found.extend(entries.map(|entry| entry.path()));

@@ -61,7 +61,8 @@ pub fn measure(
         let log = place.work.path().join(format!("alone-{program}-{cpu}.log"));
         Process::start(program, &mut pinned(&cpu.to_string(), &command), &log)
     };
-    let (broker_cpu, load_cpu) = (place.args.broker_cpu, place.args.load_cpu);
+    let broker_cpu = place.args.broker_cpu;
+    let load_cpu = place.args.load_cpu;
     let per_second = (writes.count / (times.interval() * times.intervals() as f64)).ceil();
     // A CPU that sleeps wakes late. So both get requests meanwhile, for a broker that only answers.
     let at = format!("127.0.0.1:{}", free_ports(1)?[0]);

@@ -71,7 +71,8 @@ impl Kafka {
 
 /// Gets the jars that a pom.xml names into a folder, unless they are there. Returns where they are.
 pub fn get_jars(folder: &Path, pom: &str) -> anyhow::Result<PathBuf> {
-    let (libs, complete) = (folder.join("libs"), folder.join("complete"));
+    let libs = folder.join("libs");
+    let complete = folder.join("complete");
     if fs::read_to_string(&complete).is_ok_and(|known| known == pom) {
         return Ok(libs);
     }
@@ -116,8 +117,10 @@ impl Node<'_> {
         let protocol = if tls.is_some() { "SSL" } else { "PLAINTEXT" };
         let voter = |(id, port): (usize, &u16)| format!("{id}@127.0.0.1:{}", port + 1);
         let voters = ports.iter().enumerate().map(voter).collect::<Vec<_>>().join(",");
-        let (port, controller) = (ports[index], ports[index] + 1);
-        let (nodes, majority) = (ports.len(), ports.len() / 2 + 1);
+        let port = ports[index];
+        let controller = ports[index] + 1;
+        let nodes = ports.len();
+        let majority = ports.len() / 2 + 1;
         // The short delay lets a deleted topic leave the disk before the next load begins.
         let mut text = format!(
             "process.roles=broker,controller\n\

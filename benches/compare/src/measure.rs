@@ -80,11 +80,15 @@ fn in_rounds(
     let system = row.system;
     let counts_scrub = system.is_hutong() && load.table == Table::Rented;
     let scrubbed = |broker: &Broker| counts_scrub.then(|| broker.metric(SCRUB)).transpose();
-    let (before, scrubbed_before) = (broker.disk.bytes(), scrubbed(broker)?);
+    let before = broker.disk.bytes();
+    let scrubbed_before = scrubbed(broker)?;
     let has_disk_alone = system == System::Hutong && load.has_levels();
     let writes_before = has_disk_alone.then(|| disk_alone::Writes::of(broker)).transpose()?;
-    let (mut samples, mut settles_from) = (Vec::new(), None);
-    let (began, lead, mut evicted) = (Instant::now(), times.lead as f64 * times.interval(), None);
+    let mut samples = Vec::new();
+    let mut settles_from = None;
+    let began = Instant::now();
+    let lead = times.lead as f64 * times.interval();
+    let mut evicted = None;
     let report = client::run(place, broker, topic, (load, times), |client| {
         let at = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
         samples.push(Sample {
@@ -234,8 +238,10 @@ fn window(
     let rate = |tag| report.count(tag, intervals.clone()) as f64 / seconds;
     let megabytes = |tag| rate(tag) * bytes_of_one(load) / 1e6;
     let latency = |tag, part| report.percentile(tag, intervals.clone(), part);
-    let (broker, client) = (per_second(|it| it.broker_cpu), per_second(|it| it.client_cpu));
-    let (tag, is_replay) = (tag(load), load.reader == Reader::Replay);
+    let broker = per_second(|it| it.broker_cpu);
+    let client = per_second(|it| it.client_cpu);
+    let tag = tag(load);
+    let is_replay = load.reader == Reader::Replay;
     let backlog = (is_replay || load.reader == Reader::Backlog).then(|| megabytes("backlog"));
     let read = per_second(|it| it.disk_read) / 1e6;
     let figures = [

@@ -25,7 +25,8 @@ pub fn measure(
     (load, times): (&Load, Times),
     row: &mut Row,
 ) -> anyhow::Result<()> {
-    let (mut reads, mut client_cpus) = (Vec::new(), 0.0);
+    let mut reads = Vec::new();
+    let mut client_cpus = 0.0;
     for round in 0..times.rounds {
         let topic = format!("{topic}_{round}");
         broker.create(place, &topic, load, row.system)?;

@@ -28,7 +28,8 @@ pub fn draw(results: &Results) -> Option<String> {
     let title = "From producer to consumer: p99 with its rounds (solid), and p50 (dashed)";
     let (mut svg, y) = frame(title, "records of 1 KiB a second", least, most);
     let log = |rate: u32| f64::from(rate).log10();
-    let (first, last) = (log(loads().next()?.rate) - 0.1, log(loads().next_back()?.rate) + 0.1);
+    let first = log(loads().next()?.rate) - 0.1;
+    let last = log(loads().next_back()?.rate) + 0.1;
     let x = |rate| LEFT + (log(rate) - first) / (last - first) * (RIGHT - LEFT);
 
     for rate in loads().map(|load| load.rate) {
@@ -59,8 +60,8 @@ pub fn replay(results: &Results) -> Option<String> {
     let lines =
         || LINES.iter().filter_map(|(it, colour)| Some((results.row("replay", *it)?, colour)));
     let all = || lines().flat_map(|(row, _)| row.seconds.iter().flatten().copied());
-    let (title, below) =
-        ("From producer to consumer: the p99 of each second", "seconds of the replay");
+    let title = "From producer to consumer: the p99 of each second";
+    let below = "seconds of the replay";
     let (mut svg, y) = frame(title, below, all().reduce(f64::min)?, all().reduce(f64::max)?);
     let half = |row: &Row| row.seconds.len() as i32 / 2;
     let most = lines().map(|(row, _)| half(row)).max()?;
@@ -112,7 +113,8 @@ pub fn pause(results: &Results) -> Option<String> {
 
 /// The beginning of a plot for latencies between these nanoseconds, and the height of each.
 fn frame(title: &str, below: &str, least: f64, most: f64) -> (String, impl Fn(f64) -> f64) {
-    let (low, high) = (least.log10().floor(), most.log10().floor() + 1.0);
+    let low = least.log10().floor();
+    let high = most.log10().floor() + 1.0;
     let y = move |ns: f64| BOTTOM - (ns.log10() - low) / (high - low) * (BOTTOM - TOP);
     let mut svg = String::from(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 760 420\" width=\"760\" \

@@ -38,11 +38,13 @@ pub fn run(
     anyhow::ensure!(!rows.is_empty(), "none of these systems can take these loads");
     let place = Workbench::new(args, &rows)?;
     let run = place.describe()?;
-    let (date, began) = (run.date.clone(), Instant::now());
+    let date = run.date.clone();
+    let began = Instant::now();
     results.begin(run);
     let mut warm = None;
     for (load, system) in rows {
-        let (mut row, row_began) = (Row::new(&date, load, system), Instant::now());
+        let mut row = Row::new(&date, load, system);
+        let row_began = Instant::now();
         let mut starting = Duration::ZERO;
         // Only Kafka serves several rows, because it takes a minute to warm up.
         let setup = Setup::of(load, system);
@@ -62,7 +64,8 @@ pub fn run(
         }
         let seconds = began.elapsed().as_secs();
         eprintln!("{}:{:02} {}", seconds / 60, seconds % 60, page::progress(&row));
-        let (took, starting) = (row_began.elapsed().as_secs(), starting.as_secs());
+        let took = row_began.elapsed().as_secs();
+        let starting = starting.as_secs();
         eprintln!("  this row took {took} s, {starting} s of them to start and warm up the broker");
         results.put(row);
         save(results)?;

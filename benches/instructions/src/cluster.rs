@@ -130,7 +130,8 @@ impl Cluster {
     /// Gives a turn to each node that the runtime would wake.
     pub fn turn(&mut self) {
         self.time += TURN_NANOS;
-        let (now, mut outputs) = (at(self.time), std::mem::take(&mut self.outputs));
+        let now = at(self.time);
+        let mut outputs = std::mem::take(&mut self.outputs);
         for node in 0..self.nodes.len() {
             let Node { shard, inputs, .. } = &mut self.nodes[node];
             let is_woken = inputs.iter().any(|input| !matches!(input, Input::Sent { .. }));
@@ -171,7 +172,8 @@ impl Cluster {
         match output {
             Output::Dial { connection, host, .. } => {
                 let to = host.parse().expect("a node's host is its number");
-                let (here, there) = ((node, connection), (to, self.accept(to)));
+                let here = (node, connection);
+                let there = (to, self.accept(to));
                 self.nodes[node].inputs.push(opened(connection));
                 self.links.extend([(here, there), (there, here)]);
             }

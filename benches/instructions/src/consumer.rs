@@ -32,7 +32,8 @@ pub struct Consumer {
 impl Consumer {
     /// Joins the group.
     pub fn join(cluster: &mut Cluster, producer: &Producer) -> Consumer {
-        let (fetching, coordinator) = (cluster.connect(), cluster.connect());
+        let fetching = cluster.connect();
+        let coordinator = cluster.connect();
         let group = GroupId("bench-group".into());
         let mut join = JoinGroupRequest::default()
             .with_group_id(group.clone())

@@ -54,7 +54,8 @@ impl Producer {
         let init = InitProducerIdRequest::default().with_transactional_id(None);
         let given = cluster.ask(connection, 5, &init);
         assert_eq!((created.error_code, given.error_code), (0, 0), "the producer can begin");
-        let (id, epoch) = (given.producer_id.0, given.producer_epoch);
+        let id = given.producer_id.0;
+        let epoch = given.producer_epoch;
         Producer {
             connection,
             batches,
@@ -70,9 +71,11 @@ impl Producer {
     /// # Panics
     /// If a batch hasn't got the next offset of its partition.
     pub fn produce(&mut self, cluster: &mut Cluster) {
-        let (mut topic, mut expected) = (self.topic.clone(), Vec::new());
+        let mut topic = self.topic.clone();
+        let mut expected = Vec::new();
         for _ in 0..self.batches.count {
-            let (partition, end) = (self.next_partition as i32, self.ends[self.next_partition]);
+            let partition = self.next_partition as i32;
+            let end = self.ends[self.next_partition];
             let mut batch = self.batch.clone();
             batch[53..57].copy_from_slice(&(end as i32).to_be_bytes());
             let crc = crc32c(&batch[21..]);
@@ -113,7 +116,8 @@ fn batch(shape: Batches, producer: record_batch::BatchProducer) -> Vec<u8> {
 fn json(bytes: usize) -> Vec<u8> {
     let next = |seed: &u64| Some(seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
     let events = std::iter::successors(Some(u64::MAX / 3), next).enumerate().map(|(time, seed)| {
-        let (user, page) = (seed >> 44, (seed >> 30) & 0xff_ffff);
+        let user = seed >> 44;
+        let page = (seed >> 30) & 0xff_ffff;
         format!(r#"{{"time":1700000{time},"kind":"view","user":{user},"page":"/item/{page:x}"}}"#)
     });
     events.flat_map(String::into_bytes).take(bytes).collect()

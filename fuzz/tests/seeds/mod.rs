@@ -270,7 +270,8 @@ pub fn groups() -> Vec<Vec<u8>> {
         GroupRecord::OffsetsDeleted { group: group(), partitions: vec![FirstKey(2)] },
         GroupRecord::GroupDeleted { group: "another".to_owned() },
     ];
-    let (mut bytes, mut seeds) = (Vec::new(), Vec::new());
+    let mut bytes = Vec::new();
+    let mut seeds = Vec::new();
     let mut store = GroupStore::default();
     for record in all {
         record.encode(&mut bytes);
@@ -296,14 +297,17 @@ pub fn transactions() -> Vec<Vec<u8>> {
     use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
     use hutong_protocol::model::time::Wallclock;
 
-    let (id, producer) = (|| "".into(), Producer { id: 0, epoch: 1 });
-    let (coordinator, since) = (RaftGroupId(1), Wallclock(1000));
+    let id = || "".into();
+    let producer = Producer { id: 0, epoch: 1 };
+    let coordinator = RaftGroupId(1);
+    let since = Wallclock(1000);
     // Zeros are a valid value of nearly every field, so a kind and zeros make a whole item.
     let with_kind = |before: usize, kind: u8| [vec![0; before], vec![kind], vec![0; 64]].concat();
     let state = TransactionRecord::decode_all(&with_kind(0, 1)).next().unwrap().unwrap();
     let parts =
         vec![TransactionPart::Partition(FirstKey(1)), TransactionPart::Offsets(coordinator)];
-    let (mut bytes, mut seeds) = (Vec::new(), Vec::new());
+    let mut bytes = Vec::new();
+    let mut seeds = Vec::new();
     for record in [
         state,
         TransactionRecord::Added { id: id(), parts },

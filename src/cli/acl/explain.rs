@@ -132,7 +132,8 @@ fn with_sources<'a>(
     let mut each =
         sources.iter().map(|name| judge(AccessQuestion { name, ..asked }, acls, settings));
     each.find(|source| !source.is_allowed).map_or(allowed, |source| {
-        let (name, why) = (source.asked.name, &source.reason);
+        let name = source.asked.name;
+        let why = &source.reason;
         let reason = format!("its dead letters come from topic {name}, where {why}");
         Explanation { asked, reason, ..source }
     })

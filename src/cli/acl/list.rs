@@ -34,7 +34,8 @@ pub struct AclListArgs {
 
 /// Lists the ACLs by principal.
 pub fn run(cluster: &mut Cluster, args: &AclListArgs) -> Result<()> {
-    let (principal, resources) = (args.principal.as_deref(), args.resources.all());
+    let principal = args.principal.as_deref();
+    let resources = args.resources.all();
     let mut acls = match resources.is_empty() {
         true => read(cluster, principal, None)?,
         false => BTreeSet::new(),

@@ -201,7 +201,8 @@ fn issuer(dir: &Path) -> Result<(Issuer<'static, KeyPair>, OffsetDateTime)> {
 }
 
 fn report(files: &CertificateFiles, params: &CertificateParams) -> Result<()> {
-    let (certificate, key) = (files.certificate.display(), files.key.display());
+    let certificate = files.certificate.display();
+    let key = files.key.display();
     print(&format!("{certificate} and {key} created, valid until {}\n", params.not_after.date()))
 }
 

@@ -117,7 +117,8 @@ fn tell_of_options(cluster: &mut Cluster, unset: &[String]) {
     for setting in read(cluster).unwrap_or_default() {
         if setting.config_source == SOURCE_START && unset.iter().any(|name| **name == *setting.name)
         {
-            let (name, value) = (setting.name.as_str(), value(&setting));
+            let name = setting.name.as_str();
+            let value = value(&setting);
             complain(&format!(
                 "{name} is {value}, since nodes were started with that; 'hutong cluster config \
                  set' overrides it"

@@ -181,11 +181,13 @@ impl ClusterState {
                     format!("{missing}, and a Raft group needs more than half of its replicas")
                 }
             };
-            let (count, list) = (leaderless.len(), list(&leaderless));
+            let count = leaderless.len();
+            let list = list(&leaderless);
             return Err(format!("{count} of {groups} without a leader ({list}): {advice}"));
         }
         if !alone.is_empty() {
-            let (count, list) = (alone.len(), list(&alone));
+            let count = alone.len();
+            let list = list(&alone);
             let why = if missing.is_empty() { "look again".to_string() } else { missing };
             return Err(format!("{count} of {groups} without a majority ({list}): {why}"));
         }
@@ -436,7 +438,8 @@ mod tests {
             found(groups.collect(), None)
         };
         let catching_up = with_rates([Some(100), Some(4)]);
-        let (text, json) = (view::text(&catching_up), view::json(&catching_up));
+        let text = view::text(&catching_up);
+        let json = view::json(&catching_up);
         assert!(
             text.contains("node 2 has all, node 3 lacks 6 (300 B behind: 3 s left)\n"),
             "{text}"

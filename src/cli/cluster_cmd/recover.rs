@@ -82,7 +82,8 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<()> {
 /// Checks that the user has confirmed the loss of the other nodes. Returns the text to print after
 /// the recovery.
 fn confirm_nodes(args: &RecoverArgs, recovery: &Recovery) -> anyhow::Result<String> {
-    let (node, alone) = (recovery.node(), recovery.alone());
+    let node = recovery.node();
+    let alone = recovery.alone();
     let gone: Vec<String> = alone.gone.iter().map(ToString::to_string).collect();
     let gone = format!("{} {}", if gone.len() == 1 { "node" } else { "nodes" }, gone.join(", "));
     if !args.give_up_other_nodes {

@@ -144,7 +144,8 @@ pub(super) fn staying(cluster: &mut Cluster) -> Result<String> {
         }
     }
     let lines = counts.into_iter().map(|((topic, why), count)| {
-        let (count, topic) = (plural(count, "partition"), printable(&topic));
+        let count = plural(count, "partition");
+        let topic = printable(&topic);
         format!("not moved to another Raft group: {count} of topic {topic}, because {why}\n")
     });
     Ok(lines.collect())
@@ -161,7 +162,8 @@ fn proposed(cluster: &mut Cluster) -> Result<Moves> {
 
 /// A table of the moves with their sizes and reasons, and their sum.
 fn preview(plan: &Moves, sizes: &BTreeMap<MovedPartition, Size>, dry_run: bool) -> String {
-    let (mut rows, mut total) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut total = 0;
     for (partition @ (name, number), listed) in plan {
         let ListedMove::Proposed { from, to, motive } = listed else { continue };
         let size = sizes.get(partition);

@@ -69,7 +69,8 @@ impl Decoding {
         if !self.parts.has(part) || field_of(record, part).is_none() {
             return Ok(None);
         }
-        let (word, offset) = (part.word(), record.offset);
+        let word = part.word();
+        let offset = record.offset;
         let place = || Undecoded { word, topic: topic.into(), partition, offset };
         let context = self.subjects.get(topic).map_or(DEFAULT_CONTEXT, |own| own.context(part));
         let attempt = || self.attempt(context, part, record);

@@ -117,7 +117,8 @@ impl RecordPrinter {
         match &self.format {
             Some(format) => {
                 let [key, value] = decoded.each_ref().map(|field| Some(&field.as_ref()?.json[..]));
-                let (key, value) = (key.or(record.key), value.or(record.value));
+                let key = key.or(record.key);
+                let value = value.or(record.value);
                 let record = &Record { key, value, ..*record };
                 format.put(&mut self.gathered, &self.style, place, record)?
             }

@@ -117,7 +117,8 @@ impl ConsumeSession<'_> {
     }
 
     fn find_range(&mut self) -> Result<()> {
-        let (partitions, committed_only) = (self.chosen(), !self.args.uncommitted);
+        let partitions = self.chosen();
+        let committed_only = !self.args.uncommitted;
         // Only a `--from` that counts back from a partition's end takes the first open transaction
         // as that end. An explicit offset or time may lie after the start of an open transaction.
         let from_end = matches!(self.args.from, Position::BeforeEnd(_));

@@ -35,7 +35,8 @@ impl<'a> ConsumedTopics<'a> {
         cluster: &mut Cluster,
         retry_timeout: &RetryTimeout,
     ) -> Result<(ConsumedTopics<'a>, bool)> {
-        let (names, patterns) = (&args.topics[..], patterns(args)?);
+        let names = &args.topics[..];
+        let patterns = patterns(args)?;
         let mut topics =
             ConsumedTopics { found: BTreeMap::new(), names, patterns, asked: Instant::now() };
         retry_timeout.retry(|| topics.refresh(cluster))?;

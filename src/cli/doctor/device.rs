@@ -106,7 +106,8 @@ mod tests {
     #[test]
     fn devices_are_judged() {
         let level = |cache: &str, fua| {
-            let (write_cache, rotational) = (Some(cache.to_owned()), Some(true));
+            let write_cache = Some(cache.to_owned());
+            let rotational = Some(true);
             judge(&Device { write_cache, fua, rotational, ..Device::default() }, "").level
         };
         assert_eq!(level("write through", Some(false)), Level::Ok);

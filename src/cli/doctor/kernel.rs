@@ -77,7 +77,8 @@ pub fn io_uring(io: Io) -> Check {
 
 /// How much memory the control groups of this process allow.
 pub fn memory() -> Check {
-    let (name, least) = ("limit.memory", ContainerLimits::least_memory());
+    let name = "limit.memory";
+    let least = ContainerLimits::least_memory();
     let limit = ContainerLimits::of_process().memory;
     let advice = format!("the kernel may kill a busy node: raise the limit to {}", ByteSize(least));
     let check = Check::ok(name, limit.map_or("none".to_owned(), human_bytes));

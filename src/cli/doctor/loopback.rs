@@ -33,8 +33,10 @@ pub fn check() -> Check {
         Err(error) => return no_tcp(name, &error),
     };
     let at = |quantile| Duration::from_nanos(rounds.value_at_quantile(quantile));
-    let (p50, p99) = (at(0.5), at(0.99));
-    let (p50_text, p99_text) = (human_duration(p50), human_duration(p99));
+    let p50 = at(0.5);
+    let p99 = at(0.99);
+    let p50_text = human_duration(p50);
+    let p99_text = human_duration(p99);
     let value = format!("round trip p50 {p50_text}, p99 {p99_text}");
     let advice = "other work competes for the CPUs, or they are slow to wake up from idle states";
     Check::ok(name, value).warn_if(p50 > ROUND_TRIP_GOOD, advice).with(json!({
@@ -68,7 +70,8 @@ fn stream() -> io::Result<f64> {
         while here.write_all(&piece).is_ok() {}
     });
     let mut piece = vec![0; PIECE_BYTES];
-    let (mut bytes, begin) = (0, Instant::now());
+    let mut bytes = 0;
+    let begin = Instant::now();
     let read = loop {
         match there.read(&mut piece) {
             Ok(read) => bytes += read,

@@ -117,7 +117,8 @@ impl DoctorArgs {
         let Some(per_second) = self.writes else { return Ok(None) };
         let ByteSize(bytes) = self.write_bytes;
         if bytes == 0 || !bytes.is_multiple_of(WRITE_UNIT_BYTES) || bytes > WRITE_BYTES_MAX {
-            let (unit, max) = (ByteSize(WRITE_UNIT_BYTES), ByteSize(WRITE_BYTES_MAX));
+            let unit = ByteSize(WRITE_UNIT_BYTES);
+            let max = ByteSize(WRITE_BYTES_MAX);
             let why = format!("--write-bytes must be a multiple of {unit}, up to {max}");
             return Err(UsageError(why).into());
         }

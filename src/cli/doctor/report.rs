@@ -49,7 +49,8 @@ pub struct Check {
 impl Check {
     /// The result of a check that has found nothing to improve.
     pub fn ok(name: &str, value: impl Into<String>) -> Check {
-        let (name, value) = (name.to_owned(), value.into());
+        let name = name.to_owned();
+        let value = value.into();
         Check { name, level: Level::Ok, value, advice: None, data: Value::Null }
     }
 
@@ -96,7 +97,8 @@ pub fn to_text(directory: &Path, checks: &[Check]) -> String {
         }
     }
     let count = |level| checks.iter().filter(|check| check.level == level).count();
-    let (bad, warn) = (count(Level::Bad), count(Level::Warn));
+    let bad = count(Level::Bad);
+    let warn = count(Level::Warn);
     text.push_str(&format!("\n{} ok, {warn} warn, {bad} bad\n", checks.len() - bad - warn));
     text
 }

@@ -98,9 +98,11 @@ fn space(directory: &Path, shards: u64) -> Check {
     };
     // The fields of `statvfs` have only 32 bits on some targets.
     #[allow(clippy::unnecessary_cast)]
-    let (unit, free, all) =
-        (found.fragment_size() as u64, found.blocks_available() as u64, found.blocks() as u64);
-    let (free, all) = (free.saturating_mul(unit), all.saturating_mul(unit));
+    let unit = found.fragment_size() as u64;
+    let free = found.blocks_available() as u64;
+    let all = found.blocks() as u64;
+    let free = free.saturating_mul(unit);
+    let all = all.saturating_mul(unit);
     judge_space(free, all, shards).with(json!({ "free_bytes": free, "total_bytes": all }))
 }
 

@@ -36,8 +36,10 @@ pub struct AlterArgs {
 /// Changes a group's settings. The cluster makes all of the changes, or none.
 pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     let id = printable(&args.id);
-    let (of, changes) = (Of::Group(&args.id), changes(&args.config, &args.delete_config));
-    let (changes, old) = (Vec::from_iter(changes), in_effect(cluster, of));
+    let of = Of::Group(&args.id);
+    let changes = changes(&args.config, &args.delete_config);
+    let changes = Vec::from_iter(changes);
+    let old = in_effect(cluster, of);
     alter(cluster, of, changes.clone())
         .with_context(|| format!("can't change the settings of group {id}"))?;
     warn_of_idle(cluster, of, &args.config, |_| None);

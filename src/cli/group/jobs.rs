@@ -100,7 +100,8 @@ struct QueueDescription {
 
 /// Shows the first jobs and the first unsent letters of a share group.
 pub fn run(cluster: &mut Cluster, args: &JobsArgs) -> Result<()> {
-    let (group, count) = (args.group.as_str(), usize::from(args.count));
+    let group = args.group.as_str();
+    let count = usize::from(args.count);
     ensure!(
         share_group(cluster, group)?.is_some(),
         "there is no share group {}: 'hutong group list' names the groups",
@@ -160,9 +161,10 @@ fn to_text(
     }
     if !jobs.first.is_empty() {
         let rows = jobs.first.iter().map(|job| {
-            let ((topic, partition), record) = (&job.key, job.record.as_ref());
-            let (state, record) =
-                (state_name(&job.job_range), or_dash(record.map(Preview::to_cell)));
+            let (topic, partition) = &job.key;
+            let record = job.record.as_ref();
+            let state = state_name(&job.job_range);
+            let record = or_dash(record.map(Preview::to_cell));
             [printable(topic), partition.to_string(), state.into(), record, printable(&job.words)]
         });
         text += &table(2, &["TOPIC", "PARTITION", "STATE", "RECORD", "JOB"], rows);
@@ -174,8 +176,8 @@ fn to_text(
         let rows = letters.first.iter().map(|letter| {
             let (topic, partition) = &letter.key;
             let age = Duration::from_millis(now_ms().saturating_sub(letter.died).max(0) as u64);
-            let (place, record) =
-                (format!("{partition}:{}", letter.offset), letter.record.to_cell());
+            let place = format!("{partition}:{}", letter.offset);
+            let record = letter.record.to_cell();
             [printable(topic), place, human_age(age), record, printable(&letter.words)]
         });
         text += &table(2, &["LETTERS", "PLACE", "AGE", "RECORD", "JOB"], rows);

@@ -96,7 +96,8 @@ fn offsets_of(
     for OffsetRow { number, shown, group: of, offset } in rows_of(text)? {
         if let Some(other) = of.as_deref().filter(|of| *of != group) {
             if other.eq_ignore_ascii_case(group) {
-                let (other, group) = (printable(other), printable(group));
+                let other = printable(other);
+                let group = printable(group);
                 return Err(format!(
                     ", line {number} is for group {other}, not {group}: write them alike if they \
                      are one, or take that line out"
@@ -119,7 +120,8 @@ fn offsets_of(
         None => Err(" names no offsets: it has lines of TOPIC,PARTITION,OFFSET".to_owned()),
         Some(_) => {
             let others: Vec<String> = others.into_iter().take(OTHERS_NAMED_MAX).collect();
-            let (group, others) = (printable(group), others.join(", "));
+            let group = printable(group);
+            let others = others.join(", ");
             Err(format!(" has no offsets of group {group}, but of others: {others}"))
         }
     }
@@ -164,14 +166,17 @@ fn rows_of(text: &str) -> Result<Vec<OffsetRow>, String> {
 
 /// The rows below a heading, which is the first of `lines` and has the number `first`.
 fn rows_below(first: usize, lines: &[&str]) -> Result<Vec<OffsetRow>, String> {
-    let (heading, separator) = (fields_of(lines[0]), separator_of(lines[0]));
+    let heading = fields_of(lines[0]);
+    let separator = separator_of(lines[0]);
     let columns = Columns::named_in(&heading).map_err(|why| format!(", line {first}: {why}"))?;
     let width = split(lines[0], separator).len();
     let named = [columns.group, Some(columns.topic), Some(columns.partition), Some(columns.offset)];
     let has_others = named.iter().flatten().count() < heading.len();
-    let (mut rows, mut at) = (Vec::new(), 1);
+    let mut rows = Vec::new();
+    let mut at = 1;
     while let Some(line) = lines.get(at) {
-        let (number, shown) = (first + at, printable(line.trim()));
+        let number = first + at;
+        let shown = printable(line.trim());
         let wrong = |why: &str| format!(", line {number}: '{shown}' {why}");
         if is_comment(line) {
             // A cell of another column, such as a ticket's number, may begin like a comment.

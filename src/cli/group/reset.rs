@@ -147,7 +147,8 @@ fn chosen(
     for topic in cluster.metadata(Some(&names))?.topics {
         let name = topic.name.clone().context("a topic without a name")?;
         if topic.error_code != 0 {
-            let (why, question) = (explained(topic.error_code), nearest::topic(cluster, &names));
+            let why = explained(topic.error_code);
+            let question = nearest::topic(cluster, &names);
             bail!("can't read topic {}: {why}{question}", printable(&name));
         }
         for asked in args.topic.iter().filter(|asked| asked.topic == name.0.as_str()) {

@@ -48,7 +48,8 @@ pub fn check_kept<'a>(
     mut all: impl Iterator<Item = &'a Compared>,
 ) -> Result<()> {
     if !all.any(Compared::is_kept) {
-        let (address, node) = (remote.address(), remote.hello().node);
+        let address = remote.address();
+        let node = remote.hello().node;
         bail!(
             "{address} is node {node} and has a replica of none of these Raft groups: compare with \
              another node"

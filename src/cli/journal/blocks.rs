@@ -100,7 +100,8 @@ impl Blocks {
             }
             Err(why) => {
                 self.damaged += 1;
-                let (name, at) = (full_name(settled.catalog, key), block.first_byte());
+                let name = full_name(settled.catalog, key);
+                let at = block.first_byte();
                 let harm = if needed.is_empty() { "; it is no longer needed" } else { "" };
                 let what = format!(
                     "the block at byte {at}, with offsets {first} to {last} of {name}: {why}{harm}"

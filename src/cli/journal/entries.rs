@@ -182,7 +182,8 @@ fn run_to_text(run: &Value) -> String {
         Some("transactions") => printable(&records_to_text(run)),
         Some("queues") => {
             let told = list(&run["records"]).iter().map(|record| {
-                let (subscription, key) = (&record["subscription"], &record["partition_key"]);
+                let subscription = &record["subscription"];
+                let key = &record["partition_key"];
                 format!("queue {subscription} of partition key {key} {}", words(&record["record"]))
             });
             told.collect::<Vec<_>>().join("; ")

@@ -44,7 +44,8 @@ fn group_to_text(group: &Value) -> String {
     let kept = &group["kept_from"];
     if !kept.is_null() {
         let by = kept["by"].as_str().unwrap_or("the checkpoint");
-        let (segment, position) = (&kept["segment"], &kept["position"]);
+        let segment = &kept["segment"];
+        let position = &kept["position"];
         line("kept from", format!("segment {segment}, position {position}, by {by}"));
     }
     let table = |field: &str, of: &[Column<Value>]| columns(2, list(&group[field]), of);
@@ -111,7 +112,8 @@ const BLOCKS: &[Column<Value>] = &[
     ("BATCHES", |block| number(&block["batches"])),
     ("RECORDS", |block| number(&block["records"])),
     ("HOLDS", |block| {
-        let (topic, partition) = (words(&block["topic"]), number(&block["partition"]));
+        let topic = words(&block["topic"]);
+        let partition = number(&block["partition"]);
         format!(
             "{topic}-{partition}: offsets {} to {}",
             block["first_offset"], block["last_offset"]

@@ -65,7 +65,8 @@ impl<'a> Settled<'a> {
             return Some(BadPlace::in_dense(group, *file, why));
         }
         if let Some((key, offsets)) = self.missing().next() {
-            let (first, last) = (offsets.start, offsets.end.0 - 1);
+            let first = offsets.start;
+            let last = offsets.end.0 - 1;
             let problem = format!(
                 "Raft group {group}: no dense file has offsets {first} to {last} of {}. A node \
                  with others fetches them when it runs; else restore the file from a copy",
@@ -117,8 +118,10 @@ impl<'a> Settled<'a> {
 /// A line for each range of [`Settled::missing_to_json`].
 pub fn missing_to_text(missing: &[Value]) -> String {
     let lines = missing.iter().map(|range| {
-        let (topic, partition) = (words(&range["topic"]), &range["partition"]);
-        let (first, last) = (&range["first_offset"], &range["last_offset"]);
+        let topic = words(&range["topic"]);
+        let partition = &range["partition"];
+        let first = &range["first_offset"];
+        let last = &range["last_offset"];
         format!("  MISSING: offsets {first} to {last} of {topic}-{partition}\n")
     });
     lines.collect()

@@ -75,7 +75,8 @@ pub fn records_to_text(run: &Value) -> String {
 }
 
 fn record_to_text(record: &Value) -> String {
-    let (what, producer) = (words(&record["record"]), &record["producer_id"]);
+    let what = words(&record["record"]);
+    let producer = &record["producer_id"];
     let Some(id) = record["transactional_id"].as_str() else {
         return match record["unreadable"].as_str() {
             Some(why) => format!("unreadable: {why}"),

@@ -349,13 +349,15 @@ impl CheckedGroup {
     /// there.
     fn meets(&mut self, entry: &Entry<'_>, checkpoint: &Checkpoint) {
         let applied = &checkpoint.applied;
-        let (index, term) = (entry.header.index, entry.header.term);
+        let index = entry.header.index;
+        let term = entry.header.term;
         if (index, term, entry.crc) != (applied.index, applied.term, applied.crc) {
             let what = format!("it names index {}, and there lies {index}", applied.index);
             self.found_bad(bad_checkpoint(self.group, &what));
         }
         for partition in checkpoint.partitions.iter() {
-            let (key, end) = (partition.key, partition.log_end());
+            let key = partition.key;
+            let end = partition.log_end();
             if let Some(&next) = self.next_offsets.get(&key).filter(|next| **next != end.0) {
                 let what = format!("partition {key} ends at offset {next}, and it says {end}");
                 self.is_senseless = true;

@@ -50,7 +50,8 @@ pub fn of_brokers(pair: &mut ClusterPair) -> Result<Vec<String>> {
     let mut target = of(&mut pair.target).with_context(|| failed("target"))?;
     target.retain(|setting| !setting.read_only);
     let notes = source.iter().filter(|setting| is_set(setting)).filter_map(|setting| {
-        let (name, value) = (setting.name.as_str(), setting.value.as_deref().unwrap_or_default());
+        let name = setting.name.as_str();
+        let value = setting.value.as_deref().unwrap_or_default();
         let is_login = name.ends_with("sasl.enabled.mechanisms");
         let why = match name {
             _ if is_login && value.contains("GSSAPI") => "Hutong has no Kerberos",
@@ -69,7 +70,8 @@ pub fn of_brokers(pair: &mut ClusterPair) -> Result<Vec<String>> {
 /// Describes how the source's value of a broker setting differs from the target's value, `here`.
 /// Returns `None` if they are equal, or if the difference doesn't matter.
 fn difference(source: &[Described], here: &Described) -> Option<String> {
-    let (name, here_value) = (here.name.as_str(), here.value.as_deref()?);
+    let name = here.name.as_str();
+    let here_value = here.value.as_deref()?;
     let aliases = ALIASES.iter().filter(|alias| alias.setting == name);
     let aliases = aliases.map(|alias| (alias.name, alias.factor));
     let known = [(name, 1)].into_iter().chain(aliases).filter_map(|(name, factor)| {

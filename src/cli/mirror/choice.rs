@@ -110,7 +110,8 @@ fn bare(pattern: &str) -> &str {
 /// Splits a pattern into the text with which each name that it matches begins, and the rest of the
 /// pattern. The text may be shorter than it could be.
 fn split_start(pattern: &str) -> (String, &str) {
-    let (mut start, mut rest) = (String::new(), pattern);
+    let mut start = String::new();
+    let mut rest = pattern;
     while !pattern.contains('|') {
         let dot = ["\\.", "[.]"].iter().find_map(|dot| Some(('.', rest.strip_prefix(dot)?)));
         let letter = rest.chars().next().filter(|c| c.is_ascii_alphanumeric() || "_-".contains(*c));

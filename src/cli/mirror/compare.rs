@@ -138,7 +138,8 @@ impl ClusterComparison {
     }
 
     fn of_copies(&mut self, pair: &mut ClusterPair, skips_lost: bool) -> Result<()> {
-        let (parts, found) = (mirrored(&self.topics), &mut self.differences);
+        let parts = mirrored(&self.topics);
+        let found = &mut self.differences;
         for topic in &self.topics {
             if let Err(why) = check_topic(topic) {
                 let effect = if why.is::<Hopeless>() { Blocks } else { Waits };
@@ -175,7 +176,8 @@ impl ClusterComparison {
         pair: &mut ClusterPair,
         needs_copy: &dyn Fn(TopicTraits<'_>) -> bool,
     ) -> Result<()> {
-        let (found, all) = (&mut self.differences, &self.topics);
+        let found = &mut self.differences;
+        let all = &self.topics;
         let needed = |state| {
             all.iter().filter(move |topic| topic.state == state && needs_copy(topic.named()))
         };
@@ -195,7 +197,8 @@ impl ClusterComparison {
             Vec::from_iter(checks.filter_map(|(part, checked)| Some((part, checked.err()?))));
         obstacles.dedup_by(|(later, _), (earlier, _)| later.topic() == earlier.topic());
         for (part, obstacle) in obstacles {
-            let (name, number) = (part.topic().as_str(), part.number());
+            let name = part.topic().as_str();
+            let number = part.number();
             match obstacle {
                 Obstacle::Waits(why) => found.add(Waits, Some(name), format!("{part}: {why}")),
                 Obstacle::Stopped(why) => found.add(Blocks, Some(name), format!(
@@ -339,7 +342,8 @@ fn of_ends(
             add(Waits, format!("{part} has records that its source has deleted"));
         }
         if let Some((part, ends)) = known().find(|(_, ends)| ends.start > ends.source_start) {
-            let (start, first) = (ends.start, ends.source_start);
+            let start = ends.start;
+            let first = ends.source_start;
             add(Note, format!("{part} begins at offset {start}, and at the source at {first}"));
         }
     }

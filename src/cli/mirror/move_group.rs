@@ -36,7 +36,8 @@ pub struct MoveGroupArgs {
 pub fn run(pair: &mut ClusterPair, args: &MoveGroupArgs) -> Result<()> {
     let is_named = |id: &str| args.groups.iter().any(|named| named == id);
     let (all, ends, found) = args.wait.until(|| {
-        let (sides, mut found) = (Sides::read(pair, &is_named)?, Differences::default());
+        let sides = Sides::read(pair, &is_named)?;
+        let mut found = Differences::default();
         for id in &args.groups {
             let missing = || Hopeless(format!("the source has no consumer group {id}"));
             let group = sides.source.get(id).with_context(missing)?;

@@ -84,7 +84,8 @@ impl PromoteArgs {
         target: &mut Cluster,
         surveyed: &[SurveyedTopic],
     ) -> Result<Vec<MetadataResponseTopic>> {
-        let (mut topics, choice) = (target.metadata(None)?.topics, &self.scope.choice);
+        let mut topics = target.metadata(None)?.topics;
+        let choice = &self.scope.choice;
         if let Some(name) = self.names.iter().find(|name| !choice.includes(name)) {
             bail!(Hopeless(format!("--topics leaves out topic {name}: drop that option")));
         }
@@ -104,7 +105,8 @@ impl PromoteArgs {
                 .collect()
         };
         if !missing.is_empty() {
-            let (names, question) = (missing.join(", "), nearest::topic(target, &missing));
+            let names = missing.join(", ");
+            let question = nearest::topic(target, &missing);
             bail!(Hopeless(format!("the target has no topic {names}{question}")));
         }
         // An unfinished restore is only opened by its name, since it lacks records.
@@ -150,7 +152,8 @@ fn finish(
     args: &PromoteArgs,
     ends: &mut AllEnds,
 ) -> Result<ClusterComparison> {
-    let (scope, has_names) = (&args.scope, !args.all || args.scope.choice.has_names());
+    let scope = &args.scope;
+    let has_names = !args.all || args.scope.choice.has_names();
     // The running mirror may have `--skip-lost`, so records that the source has lost are no error
     // in this comparison. A mirror without that option stops copying such a partition, which also
     // holds up the promotion.
@@ -159,7 +162,8 @@ fn finish(
     let mut found = ClusterComparison::of(pair, &asked)?;
     let copies = args.copies(&mut pair.target, &found.topics)?;
     found.differences.refuse(Effect::Blocks)?;
-    let (topics, parts) = (&found.topics, mirrored(&found.topics));
+    let topics = &found.topics;
+    let parts = mirrored(&found.topics);
     let is_known =
         |name: &str| topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).is_ok();
     if let Some(name) = copies.iter().map(name).find(|name| !is_known(name))

@@ -68,8 +68,10 @@ pub fn rate(text: &str) -> Result<u64, String> {
 /// Runs `hutong mirror run`: copies until the process gets a signal, or until all topics are
 /// promoted.
 pub fn run(connect: &dyn Fn() -> Result<ClusterPair>, args: &RunArgs) -> Result<()> {
-    let (scope, choice) = (args.scope.clone(), args.scope.choice.clone());
-    let (mut pair, prefixes) = (wait_for_both(connect, &scope)?, choice.clone());
+    let scope = args.scope.clone();
+    let choice = args.scope.choice.clone();
+    let mut pair = wait_for_both(connect, &scope)?;
+    let prefixes = choice.clone();
     if args.anew {
         copy_anew(&mut pair, &scope)?;
     }
@@ -154,6 +156,7 @@ fn copy_anew(pair: &mut ClusterPair, scope: &MirrorScope) -> Result<()> {
 
 fn summary(mirror: &Mirror) -> String {
     let lag = mirror.progress.iter().fold(0, |sum, topic| topic.lag.saturating_add(sum));
-    let (topics, bytes) = (plural(mirror.progress.len(), "topic"), mirror.written_bytes());
+    let topics = plural(mirror.progress.len(), "topic");
+    let bytes = mirror.written_bytes();
     format!("{topics}, {} records to go, {} copied", human_count(lag as u64), human_bytes(bytes))
 }

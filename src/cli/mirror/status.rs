@@ -82,7 +82,8 @@ impl<'a> TopicRow<'a> {
                 "stopped"
             }
         };
-        let (mut lag, mut oldest) = (0, None);
+        let mut lag = 0;
+        let mut oldest = None;
         for (part, finding) in topic.parts.iter().zip(&findings) {
             match finding {
                 Ok(verified) => {
@@ -154,7 +155,8 @@ fn hand_out<'a>(all: &'a [Difference], rows: &mut [TopicRow<'a>]) -> String {
 
 /// Runs `hutong mirror status`: compares both clusters, and prints a row for each topic.
 pub fn run(pair: &mut ClusterPair, args: &StatusArgs) -> Result<()> {
-    let (scope, has_names) = (&args.scope, args.scope.choice.has_names());
+    let scope = &args.scope;
+    let has_names = args.scope.choice.has_names();
     let asked = CompareOptions {
         scope,
         has: &|topic| scope.choice.takes(topic),

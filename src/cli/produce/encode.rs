@@ -81,7 +81,8 @@ impl EncodeArgs {
             RecordPart::Key => (&self.key_schema, &self.key_message),
             RecordPart::Value => (&self.value_schema, &self.value_message),
         };
-        let (word, is_chosen) = (part.word(), named.is_some() || message.is_some());
+        let word = part.word();
+        let is_chosen = named.is_some() || message.is_some();
         match parts.has(part) {
             true => {}
             false if is_chosen => bail!(UsageError("--encode names only the other part".into())),

@@ -48,7 +48,8 @@ pub fn check_delay(args: &ProduceArgs, cluster: &mut Cluster) -> Result<()> {
     let Some(delay) = args.delay.filter(|delay| !delay.is_zero()) else { return Ok(()) };
     let found = settings(cluster, from_ref(&args.topic))?.into_values().next();
     let Some(set) = found.flatten() else { return Ok(()) };
-    let (ms, topic) = (delay.as_millis() as i64, &args.topic);
+    let ms = delay.as_millis() as i64;
+    let topic = &args.topic;
     let cure = format!("'hutong topic alter {topic} --config hutong.delay.max.ms={ms}', or more");
     // Only a cluster from level 6 on has -1. In an older one, some node may ignore the header.
     let limit = number(&set, "hutong.delay.max.ms");

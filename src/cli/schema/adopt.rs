@@ -37,7 +37,8 @@ pub fn is_adopted(settings: &BTreeMap<String, String>) -> bool {
 
 /// Marks the topic as that of the built-in registry.
 pub fn run(cluster: &mut Cluster, args: &AdoptArgs) -> Result<()> {
-    let (topic, failed) = (Of::Topic(SCHEMAS_TOPIC), || format!("can't adopt {SCHEMAS_TOPIC}"));
+    let topic = Of::Topic(SCHEMAS_TOPIC);
+    let failed = || format!("can't adopt {SCHEMAS_TOPIC}");
     ensure!(
         PartitionLeaders::find(cluster, SCHEMAS_TOPIC, false).with_context(failed)?.is_some(),
         "there is no topic {SCHEMAS_TOPIC} to adopt: the registry makes its own with the first \

@@ -52,8 +52,9 @@ struct CompatibilityVerdict {
 
 /// Prints the verdict with its reasons, and fails unless the schema is compatible.
 pub fn run(remote: &Remote, args: &CheckArgs) -> Result<()> {
-    let (registry, subject, name) =
-        (remote.registry(), &args.subject, input_file::name(&args.file));
+    let registry = remote.registry();
+    let subject = &args.subject;
+    let name = input_file::name(&args.file);
     let document = args.described.read(registry, subject, &args.file)?;
     let named = SubjectArg { subject: subject.clone(), which: None };
     // A registry calls any schema compatible with a missing subject, so a misspelt one would pass.

@@ -37,7 +37,8 @@ pub struct SchemaDeleteArgs {
 
 /// Deletes softly, and with `--purge` then for good, as the registry requires.
 pub fn run(remote: &Remote, args: &SchemaDeleteArgs) -> Result<()> {
-    let (registry, mut named) = (remote.registry(), args.named.clone());
+    let registry = remote.registry();
+    let mut named = args.named.clone();
     // What the user confirms is what is deleted, even if a new version arrives meanwhile.
     if named.which == Some(Which::Latest) {
         named = SubjectArg::of(&named.fetch(registry)?);

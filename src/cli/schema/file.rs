@@ -61,7 +61,8 @@ impl FileArgs {
         };
         let references = self.references.iter().map(|(name, named)| {
             let version = named.fetch(registry).with_context(|| format!("reference {name}"))?;
-            let (name, subject) = (name.clone(), named.subject.clone());
+            let name = name.clone();
+            let subject = named.subject.clone();
             Ok(Reference { name, subject, version: version.version })
         });
         Ok(Document { format, text, references: references.collect::<Result<_>>()? })

@@ -90,7 +90,8 @@ impl SubjectArg {
         if !is_no_subject(&failure) {
             return Error::new(failure).context(format!("can't read {self}"));
         }
-        let (typed, all) = (&self.subject, registry.subjects(false).unwrap_or_default());
+        let typed = &self.subject;
+        let all = registry.subjects(false).unwrap_or_default();
         let of_topic =
             all.iter().map(String::as_str).find(|name| *name == format!("{typed}-value"));
         match of_topic.or_else(|| nearest(typed, all.iter().map(String::as_str))) {

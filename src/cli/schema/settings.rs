@@ -163,8 +163,10 @@ pub fn compatibility(remote: &Remote, args: &CompatibilityArgs) -> Result<()> {
 
 /// Changes the mode if the options say so, and prints the one that holds then.
 pub fn mode(remote: &Remote, args: &ModeArgs) -> Result<()> {
-    let (registry, target) = (remote.registry(), &args.target);
-    let (path, force) = (target.path("/mode"), if args.force { "?force=true" } else { "" });
+    let registry = remote.registry();
+    let target = &args.target;
+    let path = target.path("/mode");
+    let force = if args.force { "?force=true" } else { "" };
     target.change(remote, &format!("{path}{force}"), &[("mode", &args.set)])?;
     let own = registry.get::<Mode>(&path);
     let is_own = own.is_ok() && target.subject.is_some();

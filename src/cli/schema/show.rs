@@ -47,7 +47,9 @@ pub fn run(registry: Registry<'_>, args: &ShowArgs) -> Result<()> {
         (Some(named), _) => {
             let found = named.fetch(registry)?;
             let title = format!("{} has id {}, and", SubjectArg::of(&found), found.id);
-            let (subject, version, id) = (found.subject, found.version, found.id);
+            let subject = found.subject;
+            let version = found.version;
+            let id = found.id;
             (found.document, title, json!({ "subject": subject, "version": version, "id": id }))
         }
         (None, name) => {

@@ -63,7 +63,8 @@ impl CacheRates {
                 covers_seconds: number(families::CACHE_COVERS),
             }
         });
-        let (family, labels) = (families::UNCACHED_BYTES, ["shard", "client_id", "topic"]);
+        let family = families::UNCACHED_BYTES;
+        let labels = ["shard", "client_id", "topic"];
         let earlier = before.into_iter().flat_map(|before| before.labelled(family, labels));
         let earlier = BTreeMap::from_iter(earlier);
         let mut rates = BTreeMap::<[&str; 2], f64>::new();

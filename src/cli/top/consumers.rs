@@ -49,7 +49,8 @@ impl ConsumerRates {
         for (labels, lag) in now.labelled(families::CONSUMER_LAG, PARTITION) {
             let growth = old.get(&labels).map_or(0.0, |old| (lag - old) / seconds);
             let [group, topic, partition] = labels;
-            let (topic, partition) = (topic.to_owned(), partition.to_owned());
+            let topic = topic.to_owned();
+            let partition = partition.to_owned();
             let lag = PartitionLag { topic, partition, lag, growth };
             partitions.entry(group).or_default().push(lag);
         }
@@ -165,7 +166,8 @@ mod tests {
 
     #[test]
     fn groups_are_told_with_their_lag_and_how_it_grows() {
-        let (before, now) = (snapshot(&[(0, 100), (1, 0)]), snapshot(&[(0, 40), (1, 7), (2, 0)]));
+        let before = snapshot(&[(0, 100), (1, 0)]);
+        let now = snapshot(&[(0, 40), (1, 7), (2, 0)]);
         let groups = ConsumerRates::between(Some(&before), &now, 2.0);
         let told = json(&groups);
         assert_eq!((&told[0]["lag"], &told[0]["members"]), (&json!(47), &json!(2)));

@@ -172,13 +172,15 @@ impl Between<'_> {
         let labels = [("shard", shard)];
         let rate = |family| self.rate(family, &labels);
         let number = |family| Gauge(self.now.number(family, &labels));
-        let (hits, misses) = (rate(families::CACHE_HITS), rate(families::CACHE_MISSES));
+        let hits = rate(families::CACHE_HITS);
+        let misses = rate(families::CACHE_MISSES);
         let turns = self.times(families::TURN, &labels);
         let writes = self.times(families::WRITE_SECONDS, &labels);
         let count = |times: &Option<Histogram<u64>>| {
             times.as_ref().map_or(0.0, |times| times.len() as f64 / self.seconds)
         };
-        let (turn_rate, journal_write_rate) = (count(&turns), count(&writes));
+        let turn_rate = count(&turns);
+        let journal_write_rate = count(&writes);
         let stages = STAGES.iter().filter_map(|stage| {
             let labels = [("shard", shard), ("stage", *stage)];
             Some((stage.to_string(), self.times(families::STAGE, &labels)?))

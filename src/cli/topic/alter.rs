@@ -71,7 +71,8 @@ pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
         }
     }
     if let Some(count) = args.partitions {
-        let (name, partitions) = (&args.name, plural(count as usize, "partition"));
+        let name = &args.name;
+        let partitions = plural(count as usize, "partition");
         print(&format!("topic {name} has {partitions} now\n"))?;
     }
     Ok(())

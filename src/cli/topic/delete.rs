@@ -50,7 +50,8 @@ pub fn run(cluster: &mut Cluster, args: &TopicDeleteArgs) -> Result<()> {
 }
 
 fn delete_as(cluster: &mut Cluster, args: &TopicDeleteArgs, kind: Deletion) -> Result<()> {
-    let (mut failures, mut is_any_kept) = (Vec::new(), false);
+    let mut failures = Vec::new();
+    let mut is_any_kept = false;
     for (name, outcome) in delete(cluster, &args.names, kind)? {
         let name = printable(&name);
         match outcome {

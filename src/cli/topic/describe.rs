@@ -241,7 +241,8 @@ fn to_text(
 /// Says how many bytes of records are in the bucket and how many on disk. `None` if tiered storage
 /// has moved none to the bucket.
 pub(super) fn storage_locations(size: Size) -> Option<String> {
-    let (bucket, disk) = (human_bytes(size.bucket_bytes), human_bytes(size.disk_bytes));
+    let bucket = human_bytes(size.bucket_bytes);
+    let disk = human_bytes(size.disk_bytes);
     (size.bucket_bytes > 0).then(|| format!("{bucket} in the bucket, {disk} on disk"))
 }
 

@@ -35,7 +35,8 @@ fn text(all: &Moves) -> String {
         return "no partition is moving\n".to_owned();
     }
     let rows = all.iter().map(|((topic, partition), listed)| {
-        let ((state, reason), [from, to, bytes, left]) = (listed.in_words(), numbers(listed));
+        let (state, reason) = listed.in_words();
+        let [from, to, bytes, left] = numbers(listed);
         let state = reason.map_or(state.to_owned(), |reason| format!("{state}, because {reason}"));
         let [bytes, left] = [bytes, left].map(|bytes| or_dash(bytes.map(human_bytes)));
         [printable(topic), partition.to_string(), or_dash(from), or_dash(to), bytes, left, state]

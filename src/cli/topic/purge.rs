@@ -29,7 +29,8 @@ pub struct PurgeArgs {
 
 /// Purges each chosen topic that can be purged. Fails if one couldn't be.
 pub fn run(cluster: &mut Cluster, args: &PurgeArgs) -> Result<()> {
-    let (choice, mut failures) = (&args.choice, Vec::new());
+    let choice = &args.choice;
+    let mut failures = Vec::new();
     let mut topics = choice.topics(cluster, &mut failures)?;
     drop_namesakes(cluster, &mut topics, |it| choice.all || choice.has_id(it), &mut failures)?;
     if choice.all && !args.execute {

@@ -132,7 +132,8 @@ pub fn run(cluster: &mut Cluster, args: &MoveArgs) -> Result<()> {
 
 /// Sends the request, and returns the numbers of its partitions and the id of their topic.
 fn ask(cluster: &mut Cluster, args: &MoveArgs) -> Result<(BTreeSet<i32>, TopicIds)> {
-    let (name, named) = (&args.name, &args.partitions);
+    let name = &args.name;
+    let named = &args.partitions;
     let leaders = PartitionLeaders::find(cluster, name, false)?.context("it doesn't exist")?;
     named.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
     let chosen = (0..leaders.count()).filter(|number| named.is_empty() || named.contains(number));

@@ -145,7 +145,8 @@ fn if_whole(topic: &DeletedTopic, sum: u64) -> Option<u64> {
 }
 
 fn to_text(topics: &[DeletedTopic]) -> String {
-    let (now, age) = (now_ms(), |ms: i64| human_age(Duration::from_millis(ms.max(0) as u64)));
+    let now = now_ms();
+    let age = |ms: i64| human_age(Duration::from_millis(ms.max(0) as u64));
     let rows = topics.iter().map(|topic| {
         [
             printable(&topic.name),

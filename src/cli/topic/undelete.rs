@@ -55,7 +55,9 @@ pub fn run(cluster: &mut Cluster, args: &UndeleteArgs) -> Result<()> {
         name: args.new_name.as_deref().unwrap_or(&topic.name),
     });
     let wanted = Vec::from_iter(wanted);
-    let (mut said, mut back, mut taken) = (String::new(), Vec::new(), Vec::new());
+    let mut said = String::new();
+    let mut back = Vec::new();
+    let mut taken = Vec::new();
     let replace = match (args.replace, args.force) {
         (false, _) => Replace::Never,
         (true, false) => Replace::IfUnread,
@@ -69,7 +71,8 @@ pub fn run(cluster: &mut Cluster, args: &UndeleteArgs) -> Result<()> {
             Ok(UndeleteOutcome::Back { replaced }) => {
                 let renamed = (name != topic.name).then(|| format!(" as {name}"));
                 let other = replaced.map(|new| format!(". The one that had its name is now {new}"));
-                let (renamed, other) = (renamed.unwrap_or_default(), other.unwrap_or_default());
+                let renamed = renamed.unwrap_or_default();
+                let other = other.unwrap_or_default();
                 said += &format!("topic {old} is back{renamed}{other}\n");
                 back.push(name);
             }
@@ -95,7 +98,8 @@ pub fn run(cluster: &mut Cluster, args: &UndeleteArgs) -> Result<()> {
 /// The failure for the names that other topics have.
 fn why_taken(cluster: &mut Cluster, names: &[&str]) -> Option<String> {
     let [name] = names else {
-        let (first, others) = (names.first()?, plural(names.len() - 1, "other"));
+        let first = names.first()?;
+        let others = plural(names.len() - 1, "other");
         return Some(format!("new topics have the names of {first} and {others}: give --replace"));
     };
     let records = records_of(cluster, name).map(|count| plural(count as usize, "record"));

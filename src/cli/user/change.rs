@@ -142,7 +142,8 @@ pub fn password(cluster: &mut Cluster, args: &PasswordArgs) -> Result<()> {
 
 /// Adds a user to the super users, or takes it out.
 pub fn make_super(cluster: &mut Cluster, args: &SuperArgs) -> Result<()> {
-    let (name, principal) = (&args.name, principal_of(&args.name));
+    let name = &args.name;
+    let principal = principal_of(&args.name);
     let settings = settings_for_super(cluster, name)?;
     if args.undo && !args.force && !settings.is_super_of_node(&principal) {
         check_not_last(&settings, name)?;

@@ -34,7 +34,8 @@ struct Counted {
 /// Decodes the body of a response.
 pub(super) fn decode<M: Decodable>(body: Bytes, version: i16, is_flexible: bool) -> Result<M> {
     let read = |lowers_i32| {
-        let (bytes, reads_left) = (body.clone(), None);
+        let bytes = body.clone();
+        let reads_left = None;
         let mut counted =
             Counted { bytes, is_flexible, lowers_i32, varint_bytes: 0, excess: 0, reads_left };
         let message = M::decode(&mut counted, version)?;
@@ -121,7 +122,8 @@ mod tests {
         let data = PartitionData::default().with_records(Some(vec![0xff; records].into()));
         let topic = FetchableTopicResponse::default().with_partitions(vec![data; 2]);
         let response = FetchResponse::default().with_session_id(i32::MAX);
-        let (response, mut body) = (response.with_responses(vec![topic]), Vec::new());
+        let response = response.with_responses(vec![topic]);
+        let mut body = Vec::new();
         response.encode(&mut body, version).unwrap();
         (response, body)
     }

@@ -20,7 +20,8 @@ impl Connection {
         if named.len() <= TOPICS_PER_REQUEST {
             return self.send(request);
         }
-        let (mut part, mut whole) = (request.clone(), MetadataResponse::default());
+        let mut part = request.clone();
+        let mut whole = MetadataResponse::default();
         for some in named.chunks(TOPICS_PER_REQUEST) {
             part.topics = Some(some.to_vec());
             let mut topics = std::mem::take(&mut whole.topics);
@@ -41,7 +42,8 @@ pub(crate) fn in_requests(
     mut partitions: &[(TopicName, i32)],
 ) -> impl Iterator<Item = &[(TopicName, i32)]> {
     std::iter::from_fn(move || {
-        let (mut bytes, mut last_topic) = (0, None);
+        let mut bytes = 0;
+        let mut last_topic = None;
         let fitting = partitions.iter().take_while(|(topic, _)| {
             if last_topic.replace(topic) != Some(topic) {
                 bytes += topic.len() + FETCHED_PARTITION_BYTES;

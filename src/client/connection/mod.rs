@@ -183,7 +183,8 @@ impl Connection {
     ) -> Result<Connection, ClientError> {
         let until = Instant::now() + timeout;
         loop {
-            let (mut is_starting, mut problem) = (false, None);
+            let mut is_starting = false;
+            let mut problem = None;
             for at in brokers {
                 match Connection::open_as(at, timeout, login) {
                     Ok(connection) => return Ok(connection),
@@ -358,7 +359,8 @@ impl Connection {
         let header = ResponseHeader::decode(&mut body, R::Response::header_version(version))
             .map_err(|cause| self.unreadable::<R>(cause))?;
         if header.correlation_id != self.correlation_id {
-            let (got, sent) = (header.correlation_id, self.correlation_id);
+            let got = header.correlation_id;
+            let sent = self.correlation_id;
             return Err(self.unreadable::<R>(format!("it belongs to request {got}, not {sent}")));
         }
         self.is_broken = false;

@@ -43,7 +43,8 @@ pub(super) fn stream(
     let Some(tls) = login.tls() else { return Ok(ClientStream::plain(socket)) };
     let timeout = socket.read_timeout().ok().flatten().unwrap_or_default();
     ClientStream::secure(socket, &at.host, tls).map_err(|error| {
-        let (at, cause) = (at.clone(), error.downcast_ref::<io::Error>());
+        let at = at.clone();
+        let cause = error.downcast_ref::<io::Error>();
         match cause.map(io::Error::kind) {
             None | Some(ErrorKind::InvalidData) => {
                 ClientError::Refused { at, why: error.root_cause().to_string() }
@@ -71,7 +72,8 @@ impl Connection {
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
             let answer = self.ask(&request)?;
             if answer.error_code != 0 {
-                let (code, message) = (answer.error_code, answer.error_message.as_ref());
+                let code = answer.error_code;
+                let message = answer.error_message.as_ref();
                 let why = failure(mechanism, code, message, self.login.stray_space());
                 return Err(self.refused(why));
             }
@@ -155,7 +157,8 @@ fn failure(
     message: Option<&StrBytes>,
     space: Option<&str>,
 ) -> String {
-    let (said, name) = (server_error(code, message), mechanism.name());
+    let said = server_error(code, message);
+    let name = mechanism.name();
     let check = match mechanism {
         _ if ErrorCode(code) != ErrorCode::SASL_AUTHENTICATION_FAILED => return said,
         Mechanism::OauthBearer => "the token's issuer, audience and expiry",

@@ -117,7 +117,8 @@ impl Subject<'_> {
 /// Asks once for the coordinators of these groups or transactional ids.
 pub fn find(cluster: &mut Cluster, key_type: i8, ids: &[&str]) -> anyhow::Result<Vec<Coordinator>> {
     let request = FindCoordinatorRequest::default().with_key_type(key_type);
-    let (connection, keys) = (cluster.any(), ids.iter().map(|id| text(id)));
+    let connection = cluster.any();
+    let keys = ids.iter().map(|id| text(id));
     if connection.version::<FindCoordinatorRequest>()? >= MANY_KEYS_FROM {
         return Ok(connection.send(&request.with_coordinator_keys(keys.collect()))?.coordinators);
     }
@@ -195,7 +196,8 @@ pub(crate) fn commits_of(
     ids: &[String],
     stable: bool,
 ) -> anyhow::Result<Vec<(String, anyhow::Result<Commits>)>> {
-    let (connection, mut all) = (cluster.broker(broker)?, Vec::new());
+    let connection = cluster.broker(broker)?;
+    let mut all = Vec::new();
     let version = connection.version::<OffsetFetchRequest>()?;
     for some in ids.chunks(if version >= MANY_GROUPS_FROM { usize::MAX } else { 1 }) {
         all.extend(commits_in(connection.send(&offsets_request(version, some, stable))?, &some[0]));

@@ -291,7 +291,8 @@ impl<'a> GroupConsumer<'a> {
         cluster: &mut Cluster,
         own: BTreeSet<PartitionName>,
     ) -> Result<Assigned> {
-        let (group, mut has_waited) = (self.group, false);
+        let group = self.group;
+        let mut has_waited = false;
         loop {
             let (offsets, unstable) = fetch_offsets(cluster, group, true)?;
             if !unstable.iter().any(|key| own.contains(key)) {

@@ -136,7 +136,8 @@ pub fn standings(
     for group in &mut all {
         alike.entry((group.coordinator, group.kind.clone())).or_default().push(group);
     }
-    let (mut partitions, mut failed) = (0, None);
+    let mut partitions = 0;
+    let mut failed = None;
     for some in alike.values_mut().flat_map(|groups| groups.chunks_mut(GROUPS_PER_REQUEST)) {
         // A broker that has failed isn't waited for again.
         let broker = some[0].coordinator;

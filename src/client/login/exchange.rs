@@ -164,7 +164,9 @@ mod tests {
 
     #[test]
     fn the_salted_password_is_computed_again_only_for_another_salt_or_count() {
-        let (hash, password, kept) = (Hash::Sha256, Secret::new("pw"), Secret::new("kept"));
+        let hash = Hash::Sha256;
+        let password = Secret::new("pw");
+        let kept = Secret::new("kept");
         let salted = |salt: &[u8], count| {
             let last = Mutex::new(Some(SaltedPassword {
                 salt: b"a".to_vec(),
@@ -181,7 +183,8 @@ mod tests {
 
     #[test]
     fn scram_succeeds_only_with_the_signature_of_the_server() {
-        let (hash, password) = (Hash::Sha512, Secret::new("pw"));
+        let hash = Hash::Sha512;
+        let password = Secret::new("pw");
         let stored = Credential::from_password(hash, &password, b"salt".to_vec(), 4096);
         let credentials = Credentials::scram(hash, "ann".into(), password);
         for is_signed in [true, false] {

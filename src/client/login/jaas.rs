@@ -25,7 +25,8 @@ pub fn read(text: &str) -> Result<Jaas> {
 }
 
 fn entry(mut rest: &str) -> Option<Jaas> {
-    let (module, flag) = (word(&mut rest)?, word(&mut rest)?.to_ascii_lowercase());
+    let module = word(&mut rest)?;
+    let flag = word(&mut rest)?.to_ascii_lowercase();
     if !matches!(&*flag, "required" | "requisite" | "sufficient" | "optional") {
         return None;
     }

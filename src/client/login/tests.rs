@@ -105,7 +105,8 @@ fn servers_are_read_as_java_or_librdkafka_reads_them() {
 #[test]
 fn certificates_are_read_from_files_and_from_properties() {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    let certificate = made.cert.pem();
+    let key = made.signing_key.serialize_pem();
     let both = Saved::new("pem", format!("{key}{certificate}"));
     let inline = format!("{certificate}{key}").trim().replace('\n', " \\\n  ");
     for (names, value) in [
@@ -135,7 +136,8 @@ fn options_count_before_the_file_and_the_file_before_variables() {
     }
     let text = format!("\u{feff}{SASL}sasl.username=filed\r\nsasl.password=filed\r\n");
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let (file, password) = (Saved::new("properties", utf16), Saved::new("password", "typed\r\n"));
+    let file = Saved::new("properties", utf16);
+    let password = Saved::new("password", "typed\r\n");
     let mounted = Saved::new("mounted", "mounted\n");
     let with_file = |name: &str| (name == "HUTONG_PASSWORD_FILE").then(|| mounted.path().into());
     let variable = |name: &str| match name {
@@ -174,8 +176,8 @@ fn provider(answers: &'static [(u16, &str)]) -> (String, JoinHandle<Vec<String>>
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let url = format!("http://{}/token", listener.local_addr().unwrap());
     let serve = move |(status, body): &(u16, &str)| {
-        let (mut stream, mut request) =
-            (BufReader::new(listener.accept().unwrap().0), String::new());
+        let mut stream = BufReader::new(listener.accept().unwrap().0);
+        let mut request = String::new();
         while stream.read_line(&mut request).unwrap() > 2 {}
         let length = request.lines().find_map(|line| line.strip_prefix("content-length: "));
         let length = length.unwrap().parse().unwrap();

@@ -95,7 +95,8 @@ impl Provider {
             "sasl.oauthbearer.token.endpoint.url must be a URL with https:, http: or file:",
         )?;
         let basic = format!("Basic {}", BASE64.encode(format!("{id}:{secret}")));
-        let (authorization, scope) = (Secret::new(basic), scope.map(str::to_owned));
+        let authorization = Secret::new(basic);
+        let scope = scope.map(str::to_owned);
         let roots = ca.map(Pem::certificates_der).transpose()?;
         let agent = https::agent(roots, is_loopback(&url), TIMEOUT);
         Ok(Provider { url, agent, authorization, scope, last: Mutex::default() })

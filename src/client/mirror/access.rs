@@ -144,8 +144,8 @@ impl Acls {
             let marks = Marks::of(acl);
             let stored = marks.all().map(|mark| unexplained.remove(&mark));
             let [was_copied, was_added, was_found] = stored;
-            let (is_offered, is_denial) =
-                (offered.contains(acl), acl.permission == Permission::Deny);
+            let is_offered = offered.contains(acl);
+            let is_denial = acl.permission == Permission::Deny;
             // Release 0.5.0 didn't note who has made an ACL. In doubt a right goes, and a denial
             // stays.
             let is_own = was_added

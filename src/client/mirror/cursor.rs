@@ -53,7 +53,8 @@ impl CopyCursor {
     /// Fails if the first batch can't be copied. If a later batch can't, the copied range ends
     /// before that batch.
     pub(super) fn take(&mut self, fetched: &Fetched, now_ms: i64) -> Result<Option<Bytes>> {
-        let (first, bytes) = (self.next, fetched.bytes());
+        let first = self.next;
+        let bytes = fetched.bytes();
         ensure!(
             !has_old_format(bytes),
             "offset {first} has a format from before Kafka 0.11: {TRIM}"
@@ -126,12 +127,14 @@ impl CopyCursor {
         if header.record_count == 0 || header.base_offset < self.end {
             return Ok(());
         }
-        let (next, bytes) = (self.next, batch.len());
+        let next = self.next;
+        let bytes = batch.len();
         ensure!(
             bytes <= STORED_BATCH_BYTES_MAX,
             "the batch at offset {next} has {bytes} bytes, and Hutong takes 16 MiB: {TRIM}"
         );
-        let (mut batch, mut last) = (Cow::Borrowed(batch), header.last_offset());
+        let mut batch = Cow::Borrowed(batch);
+        let mut last = header.last_offset();
         if header.has_gaps() {
             // Kafka's compaction lets batches end in gaps. Several clients never get past those.
             last = last_record(&batch, header).with_context(|| damaged(next))?;

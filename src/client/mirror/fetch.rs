@@ -78,7 +78,8 @@ impl Expected {
         request: &FetchRequest,
     ) -> Result<(i32, BTreeMap<usize, PartitionData>)> {
         let version_max = if self.by_name { FETCH_BY_NAME } else { i16::MAX };
-        let (answer, mut found) = (connection.send_up_to(request, version_max)?, BTreeMap::new());
+        let answer = connection.send_up_to(request, version_max)?;
+        let mut found = BTreeMap::new();
         check(answer.error_code, None)?;
         for topic in answer.responses {
             for data in topic.partitions {

@@ -128,10 +128,12 @@ pub fn read(cluster: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result<G
         group.is_hidden = read.as_ref().is_err_and(|why| code_of(why).is_some_and(is_denial));
         if group.is_hidden { Ok(()) } else { read.with_context(|| format!("consumer group {id}")) }
     };
-    let (mut all, mut consumers) = (Groups::new(), Vec::new());
+    let mut all = Groups::new();
+    let mut consumers = Vec::new();
     let listed = groups_of_all(cluster, Filter::default())?;
     for (broker, listed) in listed.into_iter().filter(|(_, listed)| is_wanted(&listed.group_id)) {
-        let (id, kind) = (listed.group_id.to_string(), listed.group_type.to_lowercase());
+        let id = listed.group_id.to_string();
+        let kind = listed.group_type.to_lowercase();
         let mut group =
             Group { kind, has_members: has_members(&listed.group_state), ..Group::default() };
         if group.kind == SHARE {
@@ -278,7 +280,8 @@ impl Sides {
         renews: bool,
     ) -> Result<bool> {
         ensure!(!here.is_hidden, "the target's user lacks READ on the consumer group");
-        let (there, mut new) = (&self.source[id], Vec::new());
+        let there = &self.source[id];
+        let mut new = Vec::new();
         let mut is_whole = !here.unsettled.iter().any(|key| bounds.contains_key(key));
         for Compared { key, relation, source, .. } in self.compare_with(id, here, bounds) {
             let (Some(source), old) = (source, here.positions.get(&key)) else { continue };
@@ -345,7 +348,8 @@ pub fn copy_settings(
             for own in
                 source.iter().flatten().filter(|setting| setting.config_source == SOURCE_GROUP)
             {
-                let (name, value) = (own.name.as_str(), own.value.as_deref());
+                let name = own.name.as_str();
+                let value = own.value.as_deref();
                 let here = value_of(&copy, name);
                 if here != value
                     && (wins == Wins::Source || here.is_none())

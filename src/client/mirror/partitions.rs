@@ -115,7 +115,8 @@ impl MirroredPartitions {
     /// Schedules a new prefix check for each partition whose stream has ended. Returns whether any
     /// prefix check is due now.
     pub(super) fn collect(&mut self, notes: &mut Notes) -> bool {
-        let (now, mut is_due) = (Instant::now(), false);
+        let now = Instant::now();
+        let mut is_due = false;
         for slot in self.slots.values_mut() {
             if let SlotState::Flows { stream, since } = &slot.state
                 && let Some(why) = stream.ended.get().cloned()
@@ -133,7 +134,8 @@ impl MirroredPartitions {
     /// Replaces the set of mirrored partitions, and keeps the state of those that stay. Returns
     /// whether any partition was dropped, or belongs to a topic that was created again.
     pub(super) fn follow(&mut self, parts: &[&PartitionPair]) -> bool {
-        let (mut old, mut has_dropped) = (std::mem::take(&mut self.slots), false);
+        let mut old = std::mem::take(&mut self.slots);
+        let mut has_dropped = false;
         self.slots = BTreeMap::from_iter(parts.iter().map(|part| {
             let copy_id = part.copy.map(|location| location.topic_id);
             let mut slot = old.remove(&part.key);

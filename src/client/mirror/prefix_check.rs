@@ -322,8 +322,8 @@ fn compare(verified: &mut Verified, fetched: &Fetched) -> Result<(), Obstacle> {
 /// Checks that the source's next batch can be copied, and notes its timestamp.
 fn try_next(verified: &mut Verified, fetched: &Fetched) -> Result<(), Obstacle> {
     // The tombstones that the copy lacks are younger than its last record.
-    let (cursor, written) =
-        (&mut verified.cursor, verified.last.map_or(0, |record| record.timestamp));
+    let cursor = &mut verified.cursor;
+    let written = verified.last.map_or(0, |record| record.timestamp);
     cursor.safe_since_ms = cursor.safe_since_ms.max(written.min(now_ms()));
     { *cursor }.take(fetched, now_ms()).map_err(|why| Obstacle::Stopped(why.to_string()))?;
     match fetched.batches().next() {

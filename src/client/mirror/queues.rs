@@ -37,7 +37,8 @@ pub(super) fn read(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result
     read_starts(cluster, id, group)?;
     let names = Vec::from_iter(group.topics.iter().map(|topic| topic.to_string()));
     let Some(leaders) = leaders(cluster, &names)? else { return Ok(()) };
-    let (mut positions, mut unsettled) = (BTreeMap::new(), group.unsettled.clone());
+    let mut positions = BTreeMap::new();
+    let mut unsettled = group.unsettled.clone();
     let open = leaders.iter().filter(|(key, _)| !group.unsettled.contains(*key));
     let open = open.map(|(key, address)| (address.leader, (key, address.partition)));
     for (leader, own) in by_leader(open) {
@@ -71,7 +72,8 @@ pub(super) fn read(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result
 }
 
 fn read_starts(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result<()> {
-    let (request, mut lags) = (queues_request(&[id]), Vec::new());
+    let request = queues_request(&[id]);
+    let mut lags = Vec::new();
     let coordinator = Subject::Group(id).coordinator(cluster)?;
     let connection = cluster.broker(coordinator)?;
     let lower = |body: &[u8]| {
@@ -85,11 +87,13 @@ fn read_starts(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result<()>
     }?;
     let told = answer.groups.first().context("the answer names no group")?;
     check(told.error_code, told.error_message.as_ref())?;
-    let (mut lags, known) = (lags.into_iter(), group.lags.insert(BTreeMap::new()));
+    let mut lags = lags.into_iter();
+    let known = group.lags.insert(BTreeMap::new());
     for told in &told.topics {
         let name = topic(&told.topic_name);
         for partition in &told.partitions {
-            let (key, lag) = ((name.clone(), partition.partition_index), lags.next());
+            let key = (name.clone(), partition.partition_index);
+            let lag = lags.next();
             if partition.error_code != 0 {
                 group.unsettled.insert(key);
             } else if partition.start_offset >= 0 {

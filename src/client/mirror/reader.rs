@@ -108,8 +108,10 @@ impl SourceReader {
         let (session_id, parts) = self.expected.fetch(connection, &request)?;
         self.session_id = session_id;
         self.epoch = if session_id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
-        let (mut bytes, now_ms) = (0, now_ms());
-        let (mut probe, must_move) = (Probe::new(connection), self.useless >= USELESS_MAX);
+        let mut bytes = 0;
+        let now_ms = now_ms();
+        let mut probe = Probe::new(connection);
+        let must_move = self.useless >= USELESS_MAX;
         for (at, data) in parts {
             let feed = &mut self.feeds[at];
             let fetched = Fetched::new(data, feed.cursor.next, true);

@@ -69,13 +69,15 @@ pub fn follow(
     if topics.is_empty() {
         return Ok(followed);
     }
-    let (defaults, mut tiered) = (Defaults::read(&mut pair.target)?, Vec::new());
+    let defaults = Defaults::read(&mut pair.target)?;
+    let mut tiered = Vec::new();
     for some in topics.chunks(RESOURCES_PER_REQUEST) {
         let names = Vec::from_iter(some.iter().map(|topic| Of::Topic(&topic.name)));
         let mut sources = values(&mut pair.source, &names, None)?;
         let mut copies = values(&mut pair.target, &names, None)?;
         for topic in some {
-            let (name, target) = (topic.name.as_str(), &mut pair.target);
+            let name = topic.name.as_str();
+            let target = &mut pair.target;
             let own = |all: &mut BTreeMap<String, Result<_>>, side| {
                 let told = all.remove(name).context("the answer leaves them out").flatten();
                 told.with_context(|| format!("can't read its settings at the {side}"))
@@ -128,7 +130,8 @@ pub fn differing<'a>(
     pair: &mut ClusterPair,
     copies: &[&'a SurveyedTopic],
 ) -> Result<Vec<(&'a str, String)>> {
-    let (defaults, mut found) = (Defaults::read(&mut pair.target)?, Vec::new());
+    let defaults = Defaults::read(&mut pair.target)?;
+    let mut found = Vec::new();
     for some in copies.chunks(RESOURCES_PER_REQUEST) {
         let names = Vec::from_iter(some.iter().map(|topic| Of::Topic(&topic.name)));
         let mut sources = values(&mut pair.source, &names, None)?;
@@ -234,7 +237,8 @@ impl Followed {
     /// Returns the value that the target's topic should have for a setting of the source's topic,
     /// or `None` if it should inherit its default.
     fn wanted(&mut self, topic: &SurveyedTopic, setting: &Described) -> Option<String> {
-        let (name, value) = (setting.name.as_str(), setting.value.as_deref()?);
+        let name = setting.name.as_str();
+        let value = setting.value.as_deref()?;
         let is_own = setting.config_source == SOURCE_TOPIC || IN_EFFECT.contains(&name);
         let is_large = || value.parse().is_ok_and(|bytes: usize| bytes > RECORD_BATCH_BYTES_MAX);
         if name == MAX_MESSAGE_BYTES && is_large() {
@@ -257,7 +261,8 @@ impl Followed {
             && are_acls_on(target.controller()?)?;
         let mut ask = |settings: &[(&str, String)], validate_only| {
             let settings = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
-            let (name, partitions) = (topic.name.as_str(), Some(topic.partitions as i32));
+            let name = topic.name.as_str();
+            let partitions = Some(topic.partitions as i32);
             let replication_factor = topic.replicas;
             let new = NewTopic { name, partitions, replication_factor, settings, validate_only };
             create(target, &new).map(drop)

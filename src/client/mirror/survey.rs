@@ -326,7 +326,8 @@ impl ClusterPair {
         };
         let cluster_id = self.source_name.as_deref().or(source.cluster_id.as_deref());
         let cluster_id = format!("{}/", cluster_id.unwrap_or_default());
-        let (mut copies, mut all) = (by_name(target.topics), Vec::new());
+        let mut copies = by_name(target.topics);
+        let mut all = Vec::new();
         for (name, topic) in by_name(source.topics) {
             let origin = format!("{cluster_id}{}", topic.topic_id);
             let copy = copies.remove(&name);
@@ -443,7 +444,8 @@ impl SurveyedTopic {
         let options = options.to_owned();
         let copies = copy.map(locations).unwrap_or_default();
         let parts = locations(source).into_iter().filter_map(|(number, source)| {
-            let (copy, reached) = (copies.get(&number).copied(), DatedEnd::default());
+            let copy = copies.get(&number).copied();
+            let reached = DatedEnd::default();
             let is_listed = matches!(state, CopyState::New | CopyState::Open | CopyState::Promoted)
                 || state == CopyState::Mirrored && copy.is_some();
             is_listed.then(|| PartitionPair {

@@ -27,7 +27,8 @@ pub(super) fn run(dialer: &Dialer, queue: &Receiver<Load>, flow: &Arc<Flow>) {
     let goes_on = |load: &Load| load.stream.goes_on();
     let mut connection = None;
     while let Some(first) = queue.iter().find(goes_on) {
-        let (mut bytes, mut loads) = (first.copied_range.len(), vec![first]);
+        let mut bytes = first.copied_range.len();
+        let mut loads = vec![first];
         while bytes < REQUEST_BYTES
             && let Some(load) = queue.try_iter().find(goes_on)
         {

@@ -51,7 +51,8 @@ impl<O> Backlog<O> {
         if let Some(sealed) = &self.sealed {
             return Ok(sealed.batch.clone());
         }
-        let (mut records, mut bytes) = (0, 0);
+        let mut records = 0;
+        let mut bytes = 0;
         for size in self.waiting.iter().map(OutgoingRecord::bytes) {
             if records > 0 && bytes + size > self.batch_bytes_max {
                 break;
@@ -62,7 +63,8 @@ impl<O> Backlog<O> {
         let now = now_ms();
         let base = self.first().and_then(|first| first.timestamp).unwrap_or(now);
         let taken = self.waiting.iter().take(records).map(|entry| {
-            let (key, value) = (entry.key.as_deref(), entry.value.as_deref());
+            let key = entry.key.as_deref();
+            let value = entry.value.as_deref();
             let timestamp_delta_ms = entry.timestamp.unwrap_or(now) - base;
             (NewRecord { key, value, timestamp_delta_ms }, &entry.headers[..])
         });

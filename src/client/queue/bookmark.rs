@@ -48,7 +48,8 @@ impl Bookmark {
         // Taking silence for an empty bookmark would send all letters once more.
         check(queue.map_or(0, |queue| queue.error.0), None)
             .context("can't tell which letters were sent back")?;
-        let (start, altered) = (queue.and_then(|queue| queue.start), self.altered.get(&at.key));
+        let start = queue.and_then(|queue| queue.start);
+        let altered = self.altered.get(&at.key);
         let mut sent = Vec::new();
         if let Some(start) = start
             && queue.is_some_and(|queue| queue.state.is_some())
@@ -66,7 +67,9 @@ impl Bookmark {
             (start, Some(altered)) if start <= earliest => start.min(*altered),
             (start, _) => start,
         };
-        let (id, at, has_queue) = (self.id.clone(), at.clone(), start.is_some());
+        let id = self.id.clone();
+        let at = at.clone();
+        let has_queue = start.is_some();
         Ok(ResentLetters { id, at, has_queue, altered: altered.copied(), from, sent })
     }
 }
@@ -74,7 +77,8 @@ impl Bookmark {
 /// The finished offsets of a queue from `start` on.
 fn gaps(start: i64, list: &JobList) -> Vec<Range<i64>> {
     let end = (!list.has_more).then_some(list.end..list.end);
-    let (mut next, mut all) = (start, Vec::new());
+    let mut next = start;
+    let mut all = Vec::new();
     for offsets in list.ranges.iter().map(|range| range.offsets.clone()).chain(end) {
         all.extend((next < offsets.start).then_some(next..offsets.start));
         next = next.max(offsets.end);

@@ -21,9 +21,11 @@ pub fn next_try(range: &JobRange) -> Option<i64> {
 
 /// A sentence about a job, or about a range of unlisted offsets. `list` has the queue's rules.
 pub(super) fn in_words(range: &JobRange, list: &JobList) -> String {
-    let (first, last) = (range.offsets.start, range.offsets.end - 1);
+    let first = range.offsets.start;
+    let last = range.offsets.end - 1;
     // A change of leaders during the last delivery adds one.
-    let (deliveries, max) = (u32::from(range.deliveries), list.deliveries_max);
+    let deliveries = u32::from(range.deliveries);
+    let max = list.deliveries_max;
     let failed = format!("has failed {deliveries} of {} times", max.max(deliveries));
     let left = |until: i64| time_in_words(until.saturating_sub(list.now));
     let when = match range.state {

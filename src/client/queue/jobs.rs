@@ -171,7 +171,8 @@ pub fn jobs<T>(
     }
     let first = found.jobs.into_iter().map(|(rank, (job_range, record))| {
         let (at, list) = &lists[rank.partition];
-        let (words, deliveries_max) = (in_words(&job_range, list), list.deliveries_max);
+        let words = in_words(&job_range, list);
+        let deliveries_max = list.deliveries_max;
         UnfinishedJob { key: at.key.clone(), job_range, deliveries_max, words, record }
     });
     let all = || lists.iter().map(|(_, list)| list);

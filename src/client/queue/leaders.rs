@@ -55,9 +55,12 @@ impl Led {
         until: Instant,
         mut take: impl FnMut(&Record<'_>) -> ControlFlow<()>,
     ) -> Result<i64> {
-        let (wait, bytes) = (Duration::ZERO, FETCH_BYTES);
+        let wait = Duration::ZERO;
+        let bytes = FETCH_BYTES;
         let options = FetchOptions { wait, bytes, committed_only, is_delayed: false };
-        let ((topic, partition), mut next, mut goes_on) = (&self.key, offsets.start, true);
+        let (topic, partition) = &self.key;
+        let mut next = offsets.start;
+        let mut goes_on = true;
         while goes_on && next < offsets.end {
             let mut all =
                 fetch(cluster.broker(self.leader)?, topic, &[(*partition, next)], options)?;

@@ -176,8 +176,9 @@ pub fn unsent<T>(
                     match cause_of(record, page.group) {
                         None => letters -= 1,
                         Some(words) if unsent.first.len() < page.count => {
-                            let (key, offset, died) =
-                                (at.key.clone(), record.offset, record.timestamp);
+                            let key = at.key.clone();
+                            let offset = record.offset;
+                            let died = record.timestamp;
                             unsent.first.push(Letter {
                                 key,
                                 offset,
@@ -208,8 +209,8 @@ pub fn unsent<T>(
 /// of this group.
 fn cause_of(letter: &Record<'_>, group: &str) -> Option<String> {
     (of_letter::<String>(letter, "group")? == group).then_some(())?;
-    let (topic, offset) =
-        (of_letter::<String>(letter, "topic")?, of_letter::<i64>(letter, "offset")?);
+    let topic = of_letter::<String>(letter, "topic")?;
+    let offset = of_letter::<i64>(letter, "offset")?;
     let partition = of_letter::<i32>(letter, "partition")?;
     let is_rejected =
         of_letter(letter, "message").is_some_and(|why: String| why.contains("rejected"));

@@ -35,7 +35,8 @@ impl<'a> QueueConsumer<'a> {
     /// A member with a new id.
     pub fn new(group: &'a str, topic: &'a str) -> Result<QueueConsumer<'a>> {
         let id = URL_SAFE_NO_PAD.encode(random::<16>().map_err(Error::msg)?);
-        let (assigned, next_beat) = ((TopicId([0; 16]), Vec::new()), Instant::now());
+        let assigned = (TopicId([0; 16]), Vec::new());
+        let next_beat = Instant::now();
         Ok(QueueConsumer {
             group,
             id,

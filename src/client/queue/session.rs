@@ -157,10 +157,12 @@ impl ShareSession {
         check(answer.error_code, answer.error_message.as_ref())?;
         self.epoch = next_session_epoch(request.share_session_epoch);
         self.lock = Duration::from_millis(answer.acquisition_lock_timeout_ms.max(0) as u64);
-        let (mut acquired, mut refusal) = (Vec::new(), Ok(()));
+        let mut acquired = Vec::new();
+        let mut refusal = Ok(());
         for told in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
             check(told.acknowledge_error_code, told.acknowledge_error_message.as_ref())?;
-            let (partition, ranges) = (told.partition_index, told.acquired_records);
+            let partition = told.partition_index;
+            let ranges = told.acquired_records;
             let checked = check(told.error_code, told.error_message.as_ref());
             refusal = refusal.and(checked.with_context(|| format!("partition {partition}")));
             if told.error_code == 0 && !ranges.is_empty() {

@@ -156,9 +156,11 @@ pub fn fetched(
     from: &[(PartitionName, i64)],
 ) -> anyhow::Result<Vec<Fetched>> {
     let names = request.topics.iter().map(|topic| (topic.topic_id, &topic.topic));
-    let (names, committed_only) = (BTreeMap::from_iter(names), request.isolation_level == 1);
+    let names = BTreeMap::from_iter(names);
+    let committed_only = request.isolation_level == 1;
     check(answer.error_code, None)?;
-    let (asked, mut all) = (BTreeMap::from_iter(from.iter().cloned()), Vec::new());
+    let asked = BTreeMap::from_iter(from.iter().cloned());
+    let mut all = Vec::new();
     for mut told in answer.responses {
         if told.topic.is_empty()
             && let Some(name) = names.get(&told.topic_id)
@@ -222,7 +224,8 @@ impl Fetched {
 
     /// Returns the complete batches that were fetched, and leaves out one that is cut off.
     pub(crate) fn batches(&self) -> impl Iterator<Item = FetchedBatch<'_>> {
-        let (mut aborted, mut aborting) = (self.aborted.iter().peekable(), BTreeSet::new());
+        let mut aborted = self.aborted.iter().peekable();
+        let mut aborting = BTreeSet::new();
         batches(&self.batches).map(move |(range, header)| {
             while let Some(begun) =
                 aborted.next_if(|next| next.first_offset <= header.last_offset())
@@ -251,7 +254,8 @@ impl Fetched {
         bytes_left: &mut u64,
         mut each: impl FnMut(&Record<'_>) -> ControlFlow<()>,
     ) -> anyhow::Result<i64> {
-        let (partition, mut next) = (self.partition, self.from);
+        let partition = self.partition;
+        let mut next = self.from;
         ensure!(
             !has_old_format(&self.batches),
             "offset {next} of partition {partition} has a format from before Kafka 0.11: begin at \

@@ -86,7 +86,8 @@ pub fn numbers(listed: &ListedMove) -> [Option<u64>; 4] {
 
 /// A listed partition as a JSON object.
 pub fn to_json(((topic, partition), listed): (&MovedPartition, &ListedMove)) -> Value {
-    let ((state, reason), [from, to, bytes, bytes_left]) = (listed.in_words(), numbers(listed));
+    let (state, reason) = listed.in_words();
+    let [from, to, bytes, bytes_left] = numbers(listed);
     json!({
         "topic": topic, "partition": partition, "state": state, "reason": reason,
         "from_group": from, "to_group": to, "bytes": bytes, "bytes_left": bytes_left,
@@ -145,7 +146,8 @@ pub fn places_at(
         }
         return Ok(places);
     }
-    let (mut places, mut cursor) = (BTreeMap::new(), None::<Cursor>);
+    let mut places = BTreeMap::new();
+    let mut cursor = None::<Cursor>;
     loop {
         let from = cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());
         let left = names.iter().filter(|name| name.as_str() >= from);

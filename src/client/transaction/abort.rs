@@ -29,7 +29,8 @@ pub struct Ended;
 /// `began` is the start time of the transaction that is meant, as [`ids::began`] tells it. Without
 /// it, that one is meant which is open at the call. The producer's next one is never aborted.
 pub fn by_id(cluster: &mut Cluster, id: &str, began: Option<i64>) -> Result<()> {
-    let (subject, found) = (Subject::Transaction(id), ids::describe(cluster, id)?);
+    let subject = Subject::Transaction(id);
+    let found = ids::describe(cluster, id)?;
     ensure!(began.is_none() || began == ids::began(&found), Ended);
     let state = found.transaction_state.as_str();
     ensure!(state == ONGOING, "its state is {state}, and only an {ONGOING} one can be aborted");

@@ -28,7 +28,8 @@ impl Coordinator {
         let Some(group) = self.mixed(&sync.member.group) else {
             return self.classic().sync(context, sync);
         };
-        let (caller, member) = (sync.caller, &sync.member);
+        let caller = sync.caller;
+        let member = &sync.member;
         let instance = member.instance_id.as_deref();
         let CallOutcome { records, answer } =
             group.classic_sync(&member.member_id, instance, member.generation, env);
@@ -110,7 +111,8 @@ impl Coordinator {
         match self.groups.get_mut(&member.group) {
             Some(LiveGroup::Classic(group)) => return group.may_commit(context.now.time, member),
             Some(LiveGroup::Modern(group)) if !group.state().members().is_empty() => {
-                let (id, epoch) = (&member.member_id, member.generation);
+                let id = &member.member_id;
+                let epoch = member.generation;
                 return Ok(group.state().check_commit(id, epoch, Some(version))?);
             }
             Some(LiveGroup::Modern(_)) | None => {}
@@ -134,7 +136,8 @@ impl Coordinator {
     }
 
     fn join_mixed(&mut self, context: ClassicContext<'_>, env: &Env<'_>, join: &Join) {
-        let (id, caller) = (join.group.as_str(), join.caller);
+        let id = join.group.as_str();
+        let caller = join.caller;
         let refused = |fault| ClassicAnswer::Join(Joined::refused(fault, join.member_id.clone()));
         let bounds = context.settings.session_timeout_min..=context.settings.session_timeout_max;
         if !bounds.contains(&join.session_timeout) {

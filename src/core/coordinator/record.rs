@@ -361,13 +361,17 @@ impl CommittedOffset {
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<CommittedOffset, DecodeError> {
-        let (offset, leader_epoch, metadata) = (reader.i64()?, reader.i32()?, string(reader)?);
-        let (committed_at, flags) = (reader.i64()?, reader.u8()?);
+        let offset = reader.i64()?;
+        let leader_epoch = reader.i32()?;
+        let metadata = string(reader)?;
+        let committed_at = reader.i64()?;
+        let flags = reader.u8()?;
         if flags > 3 {
             return Err(DecodeError::UnknownTag { what: "flags of an offset", tag: flags });
         }
         let mut flagged = |flag: u8| (flags & flag != 0).then(|| reader.i64()).transpose();
-        let (expires_at, copied) = (flagged(1)?, flagged(2)?);
+        let expires_at = flagged(1)?;
+        let copied = flagged(2)?;
         Ok(CommittedOffset { offset, leader_epoch, metadata, committed_at, expires_at, copied })
     }
 }

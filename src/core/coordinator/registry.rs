@@ -195,7 +195,8 @@ impl Registry {
         let bytes = entry.group.held_bytes();
         self.held_bytes -= std::mem::replace(&mut entry.counted_bytes, bytes);
         self.held_bytes += bytes;
-        let (is_empty, last) = (entry.group.is_empty(), entry.last_batch);
+        let is_empty = entry.group.is_empty();
+        let last = entry.last_batch;
         // The classic protocol sets its timers itself, since finding a classic group's earliest
         // deadline means visiting each member.
         if let LiveGroup::Modern(group) = &entry.group {

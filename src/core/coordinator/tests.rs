@@ -176,7 +176,8 @@ pub fn syncing(caller: Caller, member: MemberRef, assignments: Vec<(String, Byte
 }
 
 pub fn member_of(group: &str, member_id: &str, generation: i32) -> MemberRef {
-    let (group, member_id) = (group.to_owned(), member_id.to_owned());
+    let group = group.to_owned();
+    let member_id = member_id.to_owned();
     MemberRef { group, generation, member_id, instance_id: None }
 }
 

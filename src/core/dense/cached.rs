@@ -67,7 +67,8 @@ impl CachedBlocks {
 /// The batches among `bytes` whose last offset is one of the `offsets`. `None` unless all bytes are
 /// intact batches. The new file gets a checksum of its own, which must not cover up damage.
 fn live_batches(bytes: &[u8], offsets: Range<Offset>) -> Option<Range<usize>> {
-    let (mut live, mut end) = (0..0, 0);
+    let mut live = 0..0;
+    let mut end = 0;
     for (range, batch) in record_batch::batches(bytes) {
         end = range.end;
         batch.has_crc_of(&bytes[range]).then_some(())?;

@@ -61,7 +61,8 @@ impl DeadExtents {
         runs: impl Iterator<Item = RunSpan>,
     ) -> Option<DeadExtents> {
         let mut dead_extents = DeadExtents { segment, extents: Vec::new() };
-        let (mut end, mut last_leaves) = (HEADER.end, false);
+        let mut end = HEADER.end;
+        let mut last_leaves = false;
         for RunSpan { at, bytes, leaves } in runs {
             let at = u64::from(at);
             if at < end && leaves != last_leaves {
@@ -114,7 +115,8 @@ impl DeadExtents {
         reader: &mut Reader<'_>,
         segment_bytes: u64,
     ) -> Result<DeadExtents, DecodeError> {
-        let (segment, mut extents) = (SegmentId(reader.u64()?), Vec::new());
+        let segment = SegmentId(reader.u64()?);
+        let mut extents = Vec::new();
         for _ in 0..reader.u32()? {
             let [start, end] =
                 [reader.u32()?, reader.u32()?].map(|blocks| u64::from(blocks) * DISK_BLOCK);

@@ -118,7 +118,8 @@ impl Directory {
     /// Encodes the end of the file: two copies of the directory, and two of the footer. They are
     /// written at an aligned place after the blocks.
     pub fn encode(&self, group: RaftGroupId) -> Vec<u8> {
-        let (mut lines, is_kept) = (Vec::new(), self.class.is_kept());
+        let mut lines = Vec::new();
+        let is_kept = self.class.is_kept();
         if is_kept {
             lines.extend(
                 self.blocks.first().map_or(0, |(_, block)| block.first_byte()).to_le_bytes(),
@@ -200,12 +201,15 @@ impl Directory {
         blocks_end: u64,
         has_dead_extents: bool,
     ) -> Result<(), DecodeError> {
-        let (file, is_kept) = (self.file, self.class.is_kept());
+        let file = self.file;
+        let is_kept = self.class.is_kept();
         let segment_bytes = if is_kept { reader.u64()?.min(blocks_end) } else { 0 };
         let mut end = segment_bytes;
         for _ in 0..reader.u32()? {
-            let (key, bytes) = (PartitionKey(reader.u32()?), reader.u32()?);
-            let (first, next) = (Offset(reader.i64()?), Offset(reader.i64()?));
+            let key = PartitionKey(reader.u32()?);
+            let bytes = reader.u32()?;
+            let first = Offset(reader.i64()?);
+            let next = Offset(reader.i64()?);
             let max_timestamp = reader.i64()?;
             let at = Block::list_at(end, if is_kept { reader.u32()? } else { 0 });
             let block = Block { first, next, max_timestamp, at, bytes, file };
@@ -240,7 +244,8 @@ fn either_copy<T>(
     let mut buffer = vec![0; bytes as usize];
     // Two reads, because a disk that can't read one copy fails the whole read.
     let mut copy = |at| read(at, &mut buffer).and_then(|()| decode(&buffer));
-    let (first, second) = (copy(end - 2 * bytes), copy(end - bytes));
+    let first = copy(end - 2 * bytes);
+    let second = copy(end - bytes);
     let is_frail = first.is_err() || second.is_err();
     Ok((first.or(second)?, is_frail))
 }

@@ -35,7 +35,8 @@ pub fn mark(batches: &[u8]) -> u32 {
 /// offset of a batch after a gap can't be derived from the batch before it, so that offset is mixed
 /// into the value.
 pub fn mark_with_gaps(batches: &[u8]) -> u32 {
-    let (mut sum, mut next) = (mark(batches), None);
+    let mut sum = mark(batches);
+    let mut next = None;
     for (_, batch) in record_batch::batches(batches) {
         if next.is_some_and(|next| next != batch.base_offset) {
             sum = with_gap(sum, batch.base_offset);
@@ -144,7 +145,8 @@ impl<M: Memory> Gather<M> {
     /// Adds a block to the sweep, before its first read. `extent` holds the block's list of runs,
     /// which must be intact.
     pub fn add(&mut self, key: PartitionKey, block: Block, extent: &[u8]) {
-        let (mut runs, mut to) = (Vec::new(), 0);
+        let mut runs = Vec::new();
+        let mut to = 0;
         for line in extent[block.stored()].as_chunks::<LINE_BYTES>().0 {
             let [at, bytes, mark] =
                 [0, 1, 2].map(|nth| u32::from_le_bytes(line.as_chunks().0[nth]));
@@ -163,7 +165,8 @@ impl<M: Memory> Gather<M> {
             self.pieces.sort_unstable_by_key(|piece| piece.at);
         }
         let extent = |GatheredRun { at, bytes, .. }: &GatheredRun| {
-            let (at, end) = (*at as usize, *at as usize + (*bytes as usize).max(1));
+            let end = *at as usize + (*bytes as usize).max(1);
+            let at = *at as usize;
             ((at - at % ENTRY_ALIGN_BYTES) as u64, align_up(end) as u64)
         };
         let first = self.asked;
@@ -210,7 +213,8 @@ impl<M: Memory> Gathered<M> {
         if self.filled != self.block.bytes {
             return false;
         }
-        let (mut rest, mut next) = (&self.batches.all()[..self.filled as usize], None);
+        let mut rest = &self.batches.all()[..self.filled as usize];
+        let mut next = None;
         let is_intact = |&RunCheck { bytes, mark }: &RunCheck| {
             rest.split_off(..bytes as usize).is_some_and(|run| is_intact_run(run, mark, &mut next))
         };
@@ -222,7 +226,9 @@ impl<M: Memory> Gathered<M> {
 /// that rise from `next` on. Moves `next` past the run's last offset.
 #[inline]
 fn is_intact_run(run: &[u8], expected: u32, next: &mut Option<i64>) -> bool {
-    let (mut found, mut epoch, mut end) = (mark(run), None, 0);
+    let mut found = mark(run);
+    let mut epoch = None;
+    let mut end = 0;
     for (range, batch) in record_batch::batches(run) {
         if end > 0 && *next != Some(batch.base_offset) {
             found = with_gap(found, batch.base_offset);
@@ -241,7 +247,8 @@ fn is_intact_run(run: &[u8], expected: u32, next: &mut Option<i64>) -> bool {
 /// The byte ranges of the intact runs within a scattered block's `batches`. `extent` holds the
 /// block's list of runs, which must be intact.
 pub(super) fn intact_runs(block: &Block, extent: &[u8], batches: &[u8]) -> Vec<Range<usize>> {
-    let (mut intact, mut end) = (Vec::new(), 0);
+    let mut intact = Vec::new();
+    let mut end = 0;
     for line in extent[block.stored()].as_chunks::<LINE_BYTES>().0 {
         let place = end..end + u32_at(line, 4) as usize;
         end = place.end;
@@ -267,7 +274,9 @@ pub fn read_blocks(
 ) {
     let wrong = || "its checksum is wrong".to_owned();
     while !blocks.is_empty() {
-        let (mut gather, mut extents, mut bytes) = (<Gather>::default(), Vec::new(), 0);
+        let mut gather = <Gather>::default();
+        let mut extents = Vec::new();
+        let mut bytes = 0;
         while bytes < DENSE_CACHE_BYTES
             && let Some(&(key, block)) = blocks.split_off_first()
         {
@@ -283,7 +292,8 @@ pub fn read_blocks(
             extents.push((key, block, found));
             bytes += block.read_bytes();
         }
-        let (mut buffer, mut why) = (Vec::new(), wrong());
+        let mut buffer = Vec::new();
+        let mut why = wrong();
         while let Some(next) = gather.next_read() {
             buffer.resize(next.bytes, 0);
             match read(next.at, &mut buffer) {

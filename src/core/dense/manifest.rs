@@ -391,7 +391,8 @@ impl Manifest {
         offsets: Range<Offset>,
         covers: impl Fn(&Block) -> bool,
     ) -> Vec<Range<Offset>> {
-        let (mut missing, mut next) = (Vec::new(), offsets.start);
+        let mut missing = Vec::new();
+        let mut next = offsets.start;
         let blocks =
             self.blocks_from(key, next).iter().take_while(|block| block.first < offsets.end);
         for block in blocks.filter(|block| covers(block)) {

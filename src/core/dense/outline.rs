@@ -35,12 +35,14 @@ impl Run {
     pub(crate) fn all_of<'a>(entry: &Entry<'a>, at: u64) -> impl Iterator<Item = (Run, &'a [u8])> {
         let entry = *entry;
         entry.runs().filter(|(run, _)| run.kind == RunKind::Records).map(move |(run, data)| {
-            let (at, batches) = (at as u32 + data.start as u32, entry.data(data));
+            let at = at as u32 + data.start as u32;
+            let batches = entry.data(data);
             let undated = run.max_timestamp < 0;
             let timestamp = if undated { entry.header.appended_at.0 } else { run.max_timestamp };
             let offsets = run.base_offset..Offset(run.last_offset.0 + 1);
             let mark = if run.has_gaps() { mark_with_gaps(batches) } else { mark(batches) };
-            let (key, bytes) = (run.partition, run.bytes);
+            let key = run.partition;
+            let bytes = run.bytes;
             (Run { key, at, bytes, mark, offsets, timestamp }, batches)
         })
     }
@@ -80,7 +82,8 @@ impl Outlines {
             self.begin(segment);
         }
         let Some(open) = &mut self.open else { return };
-        let (count, bytes) = (entry.header.run_count as usize, entry.used_bytes());
+        let count = entry.header.run_count as usize;
+        let bytes = entry.used_bytes();
         let fit = (memory_bytes / size_of::<Run>()).saturating_sub(self.whole_runs);
         let runs_max = fit.min((FIRST_RUNS + (at + bytes as u64) / BYTES_PER_RUN_MIN) as usize);
         if open.runs.as_ref().is_some_and(|runs| runs.len() + count > runs_max) {

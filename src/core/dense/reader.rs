@@ -108,7 +108,8 @@ impl BlockReader {
         blocks: impl Iterator<Item = (PartitionKey, Block)>,
     ) -> Gather {
         self.gathered.clear();
-        let (mut sweep, mut bytes) = (Gather::default(), 0);
+        let mut sweep = Gather::default();
+        let mut bytes = 0;
         for (key, block) in blocks {
             if self.cached.as_ref().is_some_and(|cached| cached.has(key, &block)) {
                 continue;

@@ -88,7 +88,8 @@ impl DamagedBlock {
     /// The batches of the damaged block that look intact. Their offsets rise, as a `BatchRange`
     /// requires.
     pub fn salvaged_batches(&self) -> Vec<u8> {
-        let (mut found, mut rest) = (Vec::<Batch<'_>>::new(), &self.batches[..]);
+        let mut found = Vec::<Batch<'_>>::new();
+        let mut rest = &self.batches[..];
         let mut budget = SEARCH_TIMES_MAX * rest.len();
         while !rest.is_empty() && budget > 0 {
             let Some(batch @ Batch { header, bytes }) = intact_batch(rest) else {
@@ -131,8 +132,10 @@ impl DamagedBlock {
         let bytes = repaired.as_ref().unwrap_or(&self.batches);
         let proven = self.proven(bytes);
         let saved = proven.chunk_by(|range, next| range.end == next.start).filter_map(|places| {
-            let (start, end) = (places[0].start, places[places.len() - 1].end);
-            let (stretch, mut offsets) = (&bytes[start..end], wanted.clone());
+            let start = places[0].start;
+            let end = places[places.len() - 1].end;
+            let stretch = &bytes[start..end];
+            let mut offsets = wanted.clone();
             let batches = || record_batch::batches(stretch);
             if start > 0 {
                 let (_, first) = batches().next()?;
@@ -175,7 +178,9 @@ impl DamagedBlock {
             let crc32c = crc_fast::CrcAlgorithm::Crc32Iscsi;
             crc_fast::checksum_combine(crc32c, sum.into(), next.into(), length as u64) as u32
         };
-        let (mut intact, mut sum, mut summed) = (Vec::new(), 0, 0);
+        let mut intact = Vec::new();
+        let mut sum = 0;
+        let mut summed = 0;
         for (place, batch) in record_batch::batches(bytes) {
             if batch.has_crc_of(&bytes[place.clone()]) {
                 intact.push(place);
@@ -195,7 +200,8 @@ impl DamagedBlock {
     fn splice(&self, salvaged_batches: &[Batch<'_>], replaces: ReplacementRule) -> Option<Vec<u8>> {
         // The first batches of the block may not be live any more, and so lie before `block.first`.
         let first = intact_batch(&self.batches).map_or(i64::MAX, |own| own.header.base_offset);
-        let (mut spliced, mut next) = (Vec::new(), self.block.first.0.min(first));
+        let mut spliced = Vec::new();
+        let mut next = self.block.first.0.min(first);
         while spliced.len() < self.batches.len() {
             let salvaged = salvaged_batches.get(
                 salvaged_batches.partition_point(|salvaged| salvaged.header.last_offset() < next),
@@ -215,7 +221,8 @@ impl DamagedBlock {
 /// The batch at the front of `bytes`, if its checksum is right and its offsets are possible.
 fn intact_batch(bytes: &[u8]) -> Option<Batch<'_>> {
     let header = BatchHeader::read(bytes)?;
-    let (batch, last) = (bytes.get(..header.batch_bytes)?, header.last_offset());
+    let batch = bytes.get(..header.batch_bytes)?;
+    let last = header.last_offset();
     let is_possible = (0..=last).contains(&header.base_offset) && last < i64::MAX;
     (is_possible && header.has_crc_of(batch)).then_some(Batch { header, bytes: batch })
 }

@@ -112,7 +112,9 @@ impl ModelNode {
 
     fn store(&mut self, offsets: Range<usize>, batches: Vec<u8>) {
         let offsets = Offset(offsets.start as i64)..Offset(offsets.end as i64);
-        let (purged, dropped, batches) = (Offset(0), Offset(0), batches.into());
+        let purged = Offset(0);
+        let dropped = Offset(0);
+        let batches = batches.into();
         let batch_range =
             BatchRange { key: KEY, offsets, max_timestamp: 1, purged, dropped, batches };
         let output = NewFile { file: self.manifest.next_file(), class: Class::Lasting };
@@ -133,7 +135,9 @@ impl ModelNode {
             not_before: Wallclock(0),
         });
         let blocks = self.manifest.blocks_from(KEY, Offset(0)).to_vec();
-        let (key, period_ms, outcomes) = (KEY, i64::MAX, Outcomes::new(self.aborted.clone()));
+        let key = KEY;
+        let period_ms = i64::MAX;
+        let outcomes = Outcomes::new(self.aborted.clone());
         let source = RewrittenBlocks {
             key,
             blocks,
@@ -156,7 +160,8 @@ impl ModelNode {
 
     /// The offset and the key of each record. `None` if a block is damaged.
     fn records(&mut self) -> Option<Vec<(usize, u8)>> {
-        let (mut reader, mut records) = (BlockReader::default(), Vec::new());
+        let mut reader = BlockReader::default();
+        let mut records = Vec::new();
         let manifest = self.manifest.clone();
         for block in manifest.blocks_from(KEY, Offset(0)) {
             let batches = reader.read(self, GROUP, KEY, *block).ok()?;
@@ -198,7 +203,9 @@ fn transactional(offset: usize, producer_id: i64, key: u8, commit: Option<bool>)
 
 /// A file with one block, of a partition that is compacted up to offset 50.
 fn compacted_file(number: u32, offsets: Range<i64>) -> Directory {
-    let (file, first, next) = (DenseId(number), Offset(offsets.start), Offset(offsets.end));
+    let file = DenseId(number);
+    let first = Offset(offsets.start);
+    let next = Offset(offsets.end);
     let blocks = vec![(KEY, Block { first, next, max_timestamp: 1, at: 0, bytes: 100, file })];
     let rounds = vec![cleaned::FinishedRound { until: Offset(50), ended_at: Wallclock(1) }];
     let cleaned = vec![(KEY, Cleaned { rounds, ..Cleaned::default() })];
@@ -213,7 +220,8 @@ fn manifest_of(files: &[Directory]) -> Manifest {
 
 #[test]
 fn a_flipped_bit_is_noticed_in_a_block_and_does_no_harm_at_the_end() {
-    let (mut node, file) = (ModelNode::default(), DenseId(1));
+    let mut node = ModelNode::default();
+    let file = DenseId(1);
     node.store(0..1, batch(0, &[(1, true)]));
     let whole = node.directory(file).unwrap();
     let block_end = whole.blocks[0].1.bytes as usize + block::SEAL_BYTES;
@@ -236,7 +244,8 @@ fn the_saved_batches_of_a_compacted_block_fit_those_of_a_node_that_has_compacted
     let written = [(1, true), (2, true), (3, true)];
     let bases = [0, 3, 6, 9];
     for damaged in 0..bases.len() {
-        let (mut node, own) = (ModelNode::default(), bases.map(|base| batch(base, &written[..2])));
+        let mut node = ModelNode::default();
+        let own = bases.map(|base| batch(base, &written[..2]));
         node.store(0..12, own.concat());
         let block = node.manifest.blocks_from(KEY, Offset(0))[0];
         node.files.get_mut(&block.file).unwrap()[own[0].len() * (damaged + 1) - 2] ^= 4;
@@ -261,7 +270,8 @@ fn the_saved_batches_of_a_compacted_block_fit_those_of_a_node_that_has_compacted
 fn a_round_counts_as_undone_where_an_older_file_stands_in_for_a_lost_output_file() {
     let mut old = compacted_file(1, 0..20);
     old.cleaned[0].1.rounds[0].until = Offset(20);
-    let (first, second) = (compacted_file(2, 0..20), compacted_file(3, 20..50));
+    let first = compacted_file(2, 0..20);
+    let second = compacted_file(3, 20..50);
     let until = |manifest: &Manifest| manifest.cleaned(KEY).unwrap().until();
     let mut manifest = manifest_of(&[old.clone(), first, second.clone()]);
     assert_eq!(until(&manifest), Offset(50));

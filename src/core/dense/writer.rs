@@ -86,7 +86,8 @@ impl DenseWriter {
     }
 
     fn block(&mut self, key: PartitionKey, first: Offset) -> &mut Block {
-        let (file, at) = (self.file(), self.bytes());
+        let file = self.file();
+        let at = self.bytes();
         let empty = Block { first, next: first, max_timestamp: i64::MIN, at, bytes: 0, file };
         let (_, block) = self.open.get_or_insert((key, empty));
         block
@@ -106,7 +107,9 @@ impl DenseWriter {
 
     /// Adds the batches of a block to a file in memory, as a block of their own.
     pub fn add_block(&mut self, key: PartitionKey, block: Block, batches: &[u8]) {
-        let (file, at, bytes) = (self.file(), self.bytes(), batches.len() as u32);
+        let file = self.file();
+        let at = self.bytes();
+        let bytes = batches.len() as u32;
         self.open = Some((key, Block { file, at, bytes, ..block }));
         self.buffer.extend_from_slice(batches);
         self.seal();

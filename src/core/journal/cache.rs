@@ -121,8 +121,8 @@ impl Journal {
         now: Time,
     ) -> Option<usize> {
         self.recent.date(now);
-        let (added, is_wanted) =
-            (std::mem::take(&mut self.recent.added_bytes), self.wanted().is_any());
+        let added = std::mem::take(&mut self.recent.added_bytes);
+        let is_wanted = self.wanted().is_any();
         self.older.wanted_bytes += if is_wanted { added } else { 0 };
         let mut runs = None;
         self.recent.evict(keep_from.min(self.flush.flushed()), |entry| {
@@ -182,8 +182,8 @@ impl Journal {
 
     /// How much the oldest of the older entries is wanted, and when it came into the cache.
     pub(crate) fn oldest(&self) -> Option<(Claim, Time)> {
-        let (entry, EntriesToKeep { needed_from, spare_from }) =
-            (self.older.first()?, self.wanted());
+        let entry = self.older.first()?;
+        let EntriesToKeep { needed_from, spare_from } = self.wanted();
         let reaches = |from: Option<Position>| from.is_some_and(|from| from < entry.end());
         let claim = match (reaches(needed_from), reaches(spare_from)) {
             (true, _) => Claim::Needed,
@@ -280,7 +280,8 @@ impl Journal {
     pub(crate) fn lend(&mut self, positions: Range<Position>) -> Option<LentEntries> {
         self.older_start()?;
         let mut entries = self.cached_behind(positions.start).peekable();
-        let (mut starts, mut parts) = (Vec::new(), Vec::new());
+        let mut starts = Vec::new();
+        let mut parts = Vec::new();
         while let Some(entry) = entries
             .next_if(|entry| entry.position < positions.end && parts.len() < LENT_ENTRIES_MAX)
         {

@@ -72,7 +72,8 @@ pub(super) fn overlay<'a>(
     position: Position,
     into: &mut [u8],
 ) {
-    let (mut filled, end) = (0, position.0 + into.len() as u64);
+    let mut filled = 0;
+    let end = position.0 + into.len() as u64;
     for (start, bytes) in entries.take_while(|(start, _)| start.0 < end) {
         let skipped = position.0.saturating_sub(start.0) as usize;
         let at = start.0.saturating_sub(position.0) as usize;

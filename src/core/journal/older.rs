@@ -91,7 +91,8 @@ impl OlderEntries {
     /// Adds the newest entry.
     pub fn push(&mut self, RecentEntry { position, buffer, time, .. }: RecentEntry) {
         let read = Entry::of_buffer(buffer.bytes(), position);
-        let (bytes, runs) = (read.used_bytes() as u32, read.header.run_count);
+        let bytes = read.used_bytes() as u32;
+        let runs = read.header.run_count;
         let buffer_bytes = buffer.bytes().len() as u32;
         let entry = OlderEntry { position, time, buffer, at: 0, bytes, runs, buffer_bytes };
         self.bytes += entry.cost();
@@ -145,7 +146,8 @@ impl OlderEntries {
     pub fn leave_draining(&mut self, from: Position, mut budget: usize) -> Option<Position> {
         // Packed entries share a buffer, and must share its copy, too. So the loop never stops
         // between them.
-        let (mut is_within_pack, mut packed) = (false, None::<Buffer>);
+        let mut is_within_pack = false;
+        let mut packed = None::<Buffer>;
         let first = self.find(from, 0);
         for entry in self.entries.range_mut(first..) {
             if budget == 0 && !is_within_pack {

@@ -124,7 +124,8 @@ impl Window {
         Position(at): Position,
         bytes: usize,
     ) -> Result<&[u8], Unreadable> {
-        let (group, size) = (self.group, self.segment_bytes);
+        let group = self.group;
+        let size = self.segment_bytes;
         let left = (at + 1).next_multiple_of(size).min(self.end.0).saturating_sub(at) as usize;
         let length = self.bytes.len();
         let held = at.checked_sub(self.from).map_or(0, |skip| length.saturating_sub(skip as usize));

@@ -48,7 +48,8 @@ impl Segments {
     /// The segments from `first` up to, but not including, `end`.
     pub fn new(segment_bytes: u64, first: SegmentId, end: SegmentId) -> Segments {
         assert!(first <= end, "segments are a range");
-        let (first, end) = (first.0, end.0);
+        let first = first.0;
+        let end = end.0;
         Segments { segment_bytes, first, end, parts: BTreeMap::new(), resizing: None }
     }
 
@@ -320,7 +321,8 @@ mod tests {
     #[test]
     fn a_segment_of_which_there_is_a_part_takes_what_fits_into_that() {
         let mut segments = Segments::new(BYTES, SegmentId(0), SegmentId(1));
-        let (full, busy) = (Position(BYTES), SpaceDemand::new(BYTES, None));
+        let full = Position(BYTES);
+        let busy = SpaceDemand::new(BYTES, None);
         assert_eq!((segments.place(full, 4096), segments.left_behind(full)), (None, 0));
         let first = Position(BYTES + SEGMENT_HEADER_BYTES);
         assert_eq!(segments.begin_part(full), Some((SegmentId(1), 0..BYTES / 16)));
@@ -391,8 +393,8 @@ mod tests {
 
     #[test]
     fn a_large_entry_asks_for_its_space_once() {
-        let (mut segments, mut demand) =
-            (Segments::new(LARGE, SegmentId(0), SegmentId(0)), small(LARGE));
+        let mut segments = Segments::new(LARGE, SegmentId(0), SegmentId(0));
+        let mut demand = small(LARGE);
         let needed = Resize { segment: SegmentId(0), bytes: 21 << 20 };
         assert!(demand.note_waiting(needed));
         assert!(!demand.note_waiting(needed), "or a full disk would get no rest");

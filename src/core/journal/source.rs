@@ -79,7 +79,8 @@ pub struct GroupFiles {
 impl GroupFiles {
     /// The files of a group that doesn't exist yet.
     pub fn new(group: RaftGroupId) -> GroupFiles {
-        let (segments, vote) = (Vec::new(), Vec::new());
+        let segments = Vec::new();
+        let vote = Vec::new();
         GroupFiles {
             group,
             segments,

@@ -179,7 +179,8 @@ impl Tail<'_, '_> {
         // middle of an entry that was truncated long ago.
         let Some(cut) = self.recovered.cut else { return Ok(false) };
         let size = self.files.segment_bytes;
-        let (end, bytes) = (cut.position.0 + cut.bytes, FRESH_BYTES.min(size / 4));
+        let end = cut.position.0 + cut.bytes;
+        let bytes = FRESH_BYTES.min(size / 4);
         let truncation = self.files.truncation;
         let has_leftovers = truncation.is_some_and(|cut| cut.position.0 + size > position.0);
         let is_within = end > position.0 && end + bytes <= position.0.next_multiple_of(size);
@@ -189,7 +190,8 @@ impl Tail<'_, '_> {
     /// Reads at least this many bytes from a position. Bytes beyond the position's segment are
     /// zeros.
     fn read(&mut self, position: Position, bytes: usize) -> Result<Vec<u8>, RecoverError> {
-        let (group, (segment, at)) = (self.files.group, self.recovered.segments.locate(position));
+        let group = self.files.group;
+        let (segment, at) = self.recovered.segments.locate(position);
         let mut found = vec![0; bytes.next_multiple_of(ENTRY_ALIGN_BYTES)];
         if self.files.segments.contains(&segment) {
             let within = found.len().min((self.files.segment_bytes - at) as usize);

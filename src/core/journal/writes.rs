@@ -36,7 +36,8 @@ impl Journal {
             if let Some(unused) = self.segments.unused_before(self.written, joint.position) {
                 self.clear(unused);
             }
-            let (position, entries) = (joint.position, joint.entries);
+            let position = joint.position;
+            let entries = joint.entries;
             let buffer = if entries == 1 { joint.buffer } else { self.joint_buffer(&joint) };
             self.write(position, buffer, entries);
         }
@@ -77,7 +78,8 @@ impl Journal {
     fn next_joint(&self) -> Option<Joint> {
         let mut waiting = self.recent.from(self.written);
         let first = waiting.next()?;
-        let (position, end) = (first.position, first.end);
+        let position = first.position;
+        let end = first.end;
         let mut joint =
             Joint { position, buffer: first.buffer.clone(), end, entries: 1, grows: true };
         for next in waiting {

@@ -90,7 +90,8 @@ impl Catalog {
         legacy::commands::check(command, self.level)?;
         match command {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down } => {
-                let (partitions, factor) = (*partitions, *replication_factor);
+                let partitions = *partitions;
+                let factor = *replication_factor;
                 let new = self.checked_creation(name, id, partitions, factor, config, down)?;
                 Ok(self.create_topic(name, *id, new))
             }
@@ -193,7 +194,8 @@ impl Catalog {
 
     fn allocate(&mut self, count: u32, random: Option<u64>) -> Result<Applied, CatalogError> {
         self.checked_producer_ids(count)?;
-        let (own, mut first) = (OWN_PRODUCER_IDS, self.next_producer_id);
+        let own = OWN_PRODUCER_IDS;
+        let mut first = self.next_producer_id;
         if let Some(random) = random
             && first < own.start
         {
@@ -226,7 +228,8 @@ impl Catalog {
             self.mirrored.forget(name);
         }
         let keys = partitions.iter().map(|partition| partition.key).collect();
-        let (name, replication_factor) = (Rc::from(name), copies as i16);
+        let name = Rc::from(name);
+        let replication_factor = copies as i16;
         let id_bytes = Rc::from(id.0);
         self.insert(Topic { name, id, id_bytes, partitions, config, replication_factor });
         Applied::TopicCreated { id, keys }
@@ -399,7 +402,8 @@ impl Catalog {
         let refusal = |why: String| Err(CatalogError::InvalidMove(why));
         let (new, count, topic) = match creation {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down } => {
-                let (count, factor) = (*partitions, *replication_factor);
+                let count = *partitions;
+                let factor = *replication_factor;
                 let new = self.checked_creation(name, id, count, factor, config, down)?;
                 (Creation::Topic(name, *id, Box::new(new)), count as usize, id)
             }

@@ -483,7 +483,8 @@ impl ConsumerGroupConfig {
         if heartbeat >= session {
             return less(CONSUMER_HEARTBEAT, heartbeat, CONSUMER_SESSION, session);
         }
-        let (min, max) = (self.session_timeout_ms_min, self.session_timeout_ms_max);
+        let min = self.session_timeout_ms_min;
+        let max = self.session_timeout_ms_max;
         if min > max { less(GROUP_SESSION_MIN, min, GROUP_SESSION_MAX, max) } else { Ok(()) }
     }
 

@@ -463,7 +463,8 @@ mod tests {
     #[test]
     fn bytes_stay_what_they_are() {
         let mut bytes = Vec::new();
-        let (id, total) = (TopicId([7; 16]), 258);
+        let id = TopicId([7; 16]);
+        let total = 258;
         Command::CreatePartitions { id, total, down: None }.encode(&mut bytes);
         let mut expected = vec![1, 3];
         expected.extend([7; 16]);

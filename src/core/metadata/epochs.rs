@@ -179,7 +179,8 @@ mod tests {
 
     #[test]
     fn each_successor_is_one_margin_higher_however_high_the_terms_are() {
-        let (mut floor, terms) = (EpochFloor::default(), [5000, 2, 70]);
+        let mut floor = EpochFloor::default();
+        let terms = [5000, 2, 70];
         for turn in 0..10 {
             let partition = new_in(&floor, turn % 3);
             let epoch = partition.epoch(Term(terms[turn as usize % 3].into()));

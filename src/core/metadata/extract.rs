@@ -63,7 +63,8 @@ impl Catalog {
     ) -> Result<(), CatalogError> {
         self.access = Access::default();
         self.access.authorizer = true;
-        let (name, set) = (user.to_owned(), vec![credential]);
+        let name = user.to_owned();
+        let set = vec![credential];
         let first = UserChange { name, set, delete: Vec::new(), is_first: true, random };
         self.apply(&Command::Access(AccessChange::User(first))).map(drop)
     }

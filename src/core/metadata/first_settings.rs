@@ -99,7 +99,8 @@ impl Catalog {
     pub(crate) fn warnings_of_options(&self, options: &FirstSettings) -> Vec<String> {
         let config = &self.broker_config;
         let unheeded = each(options).filter_map(|(setting, value)| {
-            let (name, own) = (setting.name, config.value(setting));
+            let name = setting.name;
+            let own = config.value(setting);
             if !setting.has_effect() {
                 return Some(format!("{name} has no effect here"));
             }

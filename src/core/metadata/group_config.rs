@@ -190,7 +190,8 @@ fn checked(id: &str, mut own: Own) -> Result<Own, ConfigError> {
 /// Refuses a session timeout outside the bounds that also hold for classic members, and a heartbeat
 /// interval that isn't shorter than the session timeout.
 fn check_timing(own: &Own, all: &ConsumerGroupConfig) -> Result<(), ConfigError> {
-    let (min, max) = (all.session_timeout_ms_min, all.session_timeout_ms_max);
+    let min = all.session_timeout_ms_min;
+    let max = all.session_timeout_ms_max;
     let session = number(own, SESSION);
     if let Some(session) = session.filter(|ms| !(min..=max).contains(ms)) {
         return Err(ConfigError(format!(

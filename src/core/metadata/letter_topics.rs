@@ -153,7 +153,8 @@ impl Topic {
 
     /// The step that an operator must take before this topic can get letters, if there is one.
     pub(crate) fn refuses_letters(&self) -> Option<String> {
-        let (name, config) = (&self.name, &self.config);
+        let name = &self.name;
+        let config = &self.config;
         let spares_letters = self.is_automatic() && !self.overrides().contains(CLEANUP_POLICY);
         if !config.takes_letters {
             Some(format!("set {TAKES_LETTERS}=true for topic {name}"))
@@ -242,7 +243,8 @@ impl Catalog {
     /// The read-only setting of a share group that lists its automatic topics.
     pub(crate) fn describe_letter_topics(&self, share_group: &str) -> Option<DescribedConfig> {
         (self.level >= FeatureLevel::SAFE_DEFAULTS).then(|| {
-            let (mut names, mut bytes) = (Vec::new(), 0);
+            let mut names = Vec::new();
+            let mut bytes = 0;
             for topic in self.automatic_topics(share_group) {
                 bytes += topic.name.len() + 1;
                 if bytes > LONG_VALUE_BYTES_MAX {
@@ -286,9 +288,11 @@ impl Catalog {
     ) -> Result<Applied, CatalogError> {
         let (name, config) = self.checked_letter_topic(new)?;
         let replication_factor = self.layout.holders(new.group).len() as i16;
-        let (id, partitions) = (new.id, self.give_keys(vec![new.group]));
+        let id = new.id;
+        let partitions = self.give_keys(vec![new.group]);
         let keys = vec![partitions[0].key];
-        let (name, id_bytes) = (Rc::from(name), Rc::from(id.0));
+        let name = Rc::from(name);
+        let id_bytes = Rc::from(id.0);
         self.insert(Topic { name, id, id_bytes, partitions, config, replication_factor });
         Ok(Applied::TopicCreated { id, keys })
     }
@@ -327,7 +331,8 @@ impl Catalog {
         if topic.letter_sources().next().is_none() {
             return Ok(next);
         }
-        let (mut raw, mut seen) = (next.raw.clone(), BTreeSet::new());
+        let mut raw = next.raw.clone();
+        let mut seen = BTreeSet::new();
         // A tool may send back the list that it has read, with the placeholder for hidden topics.
         let added = next.items(SOURCES).filter(|name| *name != HIDDEN);
         let sources = topic.letter_sources().chain(added);
@@ -378,7 +383,8 @@ impl Catalog {
 
     /// The settings of an automatic topic after those of its source have changed.
     pub(super) fn following(&self, id: &TopicId, source: &TopicId) -> Option<TopicConfig> {
-        let (topic, source) = (self.stored_topic(id)?, self.stored_topic(source)?);
+        let topic = self.stored_topic(id)?;
+        let source = self.stored_topic(source)?;
         let mut raw = topic.config.raw.clone();
         Bounds::of_source(source).fill(&mut raw, &topic.overrides(), topic.config.tiering.is_on);
         TopicConfig::from_map(&raw, self.for_all_topics()).ok()

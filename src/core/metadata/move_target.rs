@@ -57,7 +57,8 @@ impl Catalog {
         topic: &TopicId,
         targets: &[MoveTarget],
     ) -> Result<(Vec<RaftGroupId>, Option<Layout>), CatalogError> {
-        let (mut choice, mut groups) = (GroupChoice::new(self, topic), Vec::new());
+        let mut choice = GroupChoice::new(self, topic);
+        let mut groups = Vec::new();
         for target in targets {
             let (group, next) = choice.of(target)?;
             if let Some(next) = next {
@@ -138,7 +139,8 @@ impl<'a> GroupChoice<'a> {
             let level = FeatureLevel::ASSIGNMENTS;
             return Err(format!("This needs cluster level {level}: run 'hutong cluster upgrade'."));
         }
-        let (layout, nodes) = (&*self.layout, assignment.nodes());
+        let layout = &*self.layout;
+        let nodes = assignment.nodes();
         layout.check_holders(&nodes)?;
         let shard = assignment.leading_shard();
         let has_leader = |group| layout.holders(group)[0] == nodes[0];
@@ -163,7 +165,8 @@ impl<'a> GroupChoice<'a> {
     }
 
     fn with_copies(&self, factor: i16, down: &[NodeId]) -> Result<Resolved, CatalogError> {
-        let (catalog, told) = (self.catalog, Some(down.to_vec()));
+        let catalog = self.catalog;
+        let told = Some(down.to_vec());
         let copies = catalog.checked_replication_factor(factor, &told)?;
         let has_them = |group: &RaftGroupId| self.layout.holders(*group).len() == copies;
         if let Some(group) = self.own.iter().copied().find(has_them) {

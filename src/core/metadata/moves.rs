@@ -235,7 +235,8 @@ impl Catalog {
         if let Some(layout) = layout {
             self.set_layout(layout);
         }
-        let (mut added, mut deleted) = (None, None);
+        let mut added = None;
+        let mut deleted = None;
         if self.destination(&placement) != target {
             deleted = self.move_from(placement.key).map(|replaced| replaced.copy);
             deleted.and_then(|copy| self.drop_copy(copy));
@@ -273,7 +274,8 @@ impl Catalog {
         terms[old.group.0 as usize] = handover.source_term.0 as u32;
         terms[target.0 as usize] = handover.target_term.0 as u32;
         self.epoch_floor.pass(&[old], &terms);
-        let (epoch_base, arrived) = (self.epoch_floor.base_in(target), handover.arrived);
+        let epoch_base = self.epoch_floor.base_in(target);
+        let arrived = handover.arrived;
         let new = PartitionPlacement { key: copy, group: target, epoch_base, arrived, ..old };
         self.replace(from, new);
         self.assignments.remove(&from);
@@ -378,8 +380,10 @@ impl Catalog {
             Ok((FirstKey(reader.u32()?), key(reader)?, LogIndex(reader.u64()?)))
         })?;
         let unfinished: Vec<_> = read_list(reader, MOVES_MAX, |reader| {
-            let (from, copy) = (key(reader)?, key(reader)?);
-            let (target, attempt) = (RaftGroupId(reader.u32()?), reader.u32()?);
+            let from = key(reader)?;
+            let copy = key(reader)?;
+            let target = RaftGroupId(reader.u32()?);
+            let attempt = reader.u32()?;
             Ok(Move { from, copy, target, attempt, pins: reader.boolean()? })
         })?;
         let cancelled: Vec<_> = read_list(reader, MOVES_MAX, |reader| {

@@ -135,8 +135,10 @@ impl Catalog {
         setting: &Setting,
         is_removed: bool,
     ) -> Option<ConfigChange> {
-        let (present, origins) = (config.raw.get(setting.name), &config.origins);
-        let (asked, keeping) = (origins.asked(setting, present), Keeping::of(setting.name));
+        let present = config.raw.get(setting.name);
+        let origins = &config.origins;
+        let asked = origins.asked(setting, present);
+        let keeping = Keeping::of(setting.name);
         match (origins.of(setting.name), present) {
             (SettingOrigin::Command, _) => return None,
             (SettingOrigin::Unknown, Some(present)) => {

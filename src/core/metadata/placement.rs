@@ -30,7 +30,8 @@ pub struct PartitionPlacement {
 impl PartitionPlacement {
     /// The placement of a new partition.
     pub(super) fn new(key: PartitionKey, group: RaftGroupId, epoch_base: i32) -> Self {
-        let (first_key, arrived) = (FirstKey(key.0), LogIndex(0));
+        let first_key = FirstKey(key.0);
+        let arrived = LogIndex(0);
         PartitionPlacement { key, group, epoch_base, first_key, arrived }
     }
 

@@ -48,9 +48,11 @@ pub(crate) struct Measured<'a> {
 impl Catalog {
     /// The moves that take overloaded shards down to the average.
     pub(crate) fn relief(&self, measured: &Measured<'_>) -> Vec<Relief<'_>> {
-        let (mut traffic, mut all) = (measured.layout.traffic_by_shard(measured.loads), Vec::new());
+        let mut traffic = measured.layout.traffic_by_shard(measured.loads);
+        let mut all = Vec::new();
         for cause in measured.overloads {
-            let (mut after, room) = (traffic.clone(), MOVES_PER_PLAN_MAX - all.len());
+            let mut after = traffic.clone();
+            let room = MOVES_PER_PLAN_MAX - all.len();
             let candidates = self.candidates(*cause, measured).into_iter();
             let moves = candidates.filter_map(|relief| self.place(relief, &mut after, measured));
             let moves = Vec::from_iter(moves.take(room));
@@ -106,7 +108,8 @@ impl Catalog {
             led.min_by_key(|(shard, group)| (of(shard), loads.of(*group).bytes_per_second))?;
         // Hysteresis: the higher of the two shards' loads must fall by at least half of the moved
         // traffic. So no partition moves back later, and one that fills a shard by itself stays.
-        let (source, target) = (of(&cause.shard), of(&shard));
+        let source = of(&cause.shard);
+        let target = of(&shard);
         if source < cause.average + moved / 2 || target + moved + moved / 2 > source {
             return None;
         }

@@ -60,7 +60,8 @@ impl Catalog {
     /// The settings, each as `name=value`, whose reset by a command puts this topic at risk.
     pub(crate) fn risky_resets(&self, command: &Command, topic: &Topic) -> Vec<String> {
         let rules = |kept: &[(String, String)]| self.outcome(command, kept)?(topic);
-        let (resets, after) = (self.resets(command), rules(&[]));
+        let resets = self.resets(command);
+        let after = rules(&[]);
         let protects = |reset: &&(String, String)| {
             let before = rules(std::slice::from_ref(*reset));
             before

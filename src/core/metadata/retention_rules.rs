@@ -152,7 +152,8 @@ impl RetentionRules {
             2 => QueueProtection::All,
             tag => return Err(DecodeError::UnknownTag { what: "way to wait for queues", tag }),
         };
-        let (drops_finished, has_deadline) = (reader.boolean()?, reader.boolean()?);
+        let drops_finished = reader.boolean()?;
+        let has_deadline = reader.boolean()?;
         Ok(RetentionRules { limit, packed, waiting, drops_finished, has_deadline })
     }
 }

@@ -220,7 +220,8 @@ impl Setting {
         }
         let text = text.trim();
         self.rule.parse(text).ok_or_else(|| {
-            let (name, allowed) = (self.name, self.rule.allowed(self.kind));
+            let name = self.name;
+            let allowed = self.rule.allowed(self.kind);
             ConfigError(format!("Invalid value {text:?} for configuration {name}: {allowed}"))
         })
     }

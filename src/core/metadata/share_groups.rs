@@ -264,7 +264,8 @@ impl Catalog {
     fn subscribe(&mut self, id: &str, topics: &[TopicId]) {
         let sizes = topics.iter().filter_map(|topic| self.stored_topic(topic));
         let sizes: Vec<_> = sizes.map(|topic| (topic.id, topic.partitions.len() as i32)).collect();
-        let (key, all) = (self.version, &mut self.share_groups);
+        let key = self.version;
+        let all = &mut self.share_groups;
         let new = || ShareGroup { since: key, subscriptions: BTreeMap::new() };
         let group = all.groups.entry(id.to_owned()).or_insert_with(new);
         for (topic, partitions) in sizes {

@@ -346,7 +346,8 @@ impl Catalog {
             catalog.insert_checked(topic)?;
         }
         if format == WITH_FEATURES {
-            let (version, changes) = (reader.i16()?, reader.u32()?);
+            let version = reader.i16()?;
+            let changes = reader.u32()?;
             if changes == 0 || catalog.checked_transaction_version(version).is_err() {
                 return inconsistent(format!("no command has set transaction.version {version}"));
             }

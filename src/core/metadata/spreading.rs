@@ -59,7 +59,8 @@ impl Catalog {
     /// Up to `most` moves after which each topic is led evenly by all shards. Unfinished moves
     /// count as finished. `own_shards` is the number of this node's shards.
     pub fn spreading(&self, most: usize, own_shards: u16) -> Vec<Proposed<'_>> {
-        let (layout, mut moves) = (self.layout.with_own_shards(own_shards), Vec::new());
+        let layout = self.layout.with_own_shards(own_shards);
+        let mut moves = Vec::new();
         let leaders = Vec::from_iter(layout.group_ids().map(|group| layout.leading_shard(group)));
         for (copies, mut shares) in self.shares(&leaders) {
             let mut plan = SpreadPlan::new(self, &leaders, copies, &shares);
@@ -78,7 +79,8 @@ impl Catalog {
 
     /// All partitions, by their number of replicas.
     fn shares(&self, leaders: &LeaderShards) -> BTreeMap<usize, Vec<ReplicaClass<'_>>> {
-        let (layout, mut all) = (&self.layout, BTreeMap::<_, Vec<_>>::new());
+        let layout = &self.layout;
+        let mut all = BTreeMap::<_, Vec<_>>::new();
         let spares_catalog = self.spares_catalog();
         for topic in self.live_topics() {
             let mut of_topic = BTreeMap::new();
@@ -135,7 +137,8 @@ impl<'a> SpreadPlan<'a> {
         copies: usize,
         shares: &[ReplicaClass<'_>],
     ) -> SpreadPlan<'a> {
-        let (layout, mut groups) = (&catalog.layout, BTreeMap::<_, Vec<_>>::new());
+        let layout = &catalog.layout;
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
         for group in catalog.groups_of(layout, copies, &Some(Vec::new())) {
             if let Some(shard) = leaders[group.0 as usize] {
                 groups.entry(shard).or_default().push(group);

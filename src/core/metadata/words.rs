@@ -51,7 +51,8 @@ impl Catalog {
                 format!("give topic {} a partition in group {group}", topic(id))
             }
             Command::CreateLetterTopic(new) => {
-                let (group, source) = (&new.share_group, topic(&new.source));
+                let group = &new.share_group;
+                let source = topic(&new.source);
                 format!("create a topic for the dead letters of group {group} from topic {source}")
             }
             Command::AllocateProducerIds { count }

@@ -115,11 +115,13 @@ impl Envelope {
     /// If the bytes are no message.
     pub fn decode(bytes: &Bytes) -> Result<Envelope, DecodeError> {
         let reader = &mut Reader::new(bytes);
-        let (from, copy) = (RaftGroupId(reader.u32()?), PartitionKey(reader.u32()?));
+        let from = RaftGroupId(reader.u32()?);
+        let copy = PartitionKey(reader.u32()?);
         let serial = reader.u64()?;
         let body = match reader.u8()? {
             tag @ (1 | 4) => {
-                let (log_start, bytes_left) = (Offset(reader.i64()?), reader.u64()?);
+                let log_start = Offset(reader.i64()?);
+                let bytes_left = reader.u64()?;
                 let mut header = Header { log_start, bytes_left, ..Header::default() };
                 if tag == 4 {
                     header.packed_bytes_left = reader.u64()?;

@@ -67,7 +67,8 @@ impl MoveRecord {
     }
 
     fn decode(reader: &mut Reader<'_>) -> Result<MoveRecord, DecodeError> {
-        let (tag, key) = (reader.u8()?, PartitionKey(reader.u32()?));
+        let tag = reader.u8()?;
+        let key = PartitionKey(reader.u32()?);
         Ok(match tag {
             1 => MoveRecord::Fenced(key, Fence::decode(reader)?),
             2 => MoveRecord::Unfenced { key, left_by: reader.u64()? },

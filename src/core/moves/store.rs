@@ -161,7 +161,8 @@ impl MoveStore {
             return Ok(None);
         }
         let state_snapshot = StateSnapshot::decode(&whole.bytes)?;
-        let (attempt, inherited) = (whole.attempt, state_snapshot.open.len() as u32);
+        let attempt = whole.attempt;
+        let inherited = state_snapshot.open.len() as u32;
         let epochs = state_snapshot.epochs.clone();
         self.arrivals.insert(key, Arrival::Adopted { attempt, term, epochs, inherited });
         Ok(Some(state_snapshot))

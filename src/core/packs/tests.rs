@@ -47,7 +47,8 @@ impl ModelLeader {
     fn append(&mut self, count: i64) -> Vec<Block> {
         let blocks = Vec::from_iter((0..count).map(|nth| {
             let first = Offset(self.store.end(KEY).0 + 10 * nth);
-            let (next, max_timestamp) = (Offset(first.0 + 10), first.0 * 7919 % 100_003);
+            let next = Offset(first.0 + 10);
+            let max_timestamp = first.0 * 7919 % 100_003;
             Block {
                 first,
                 next,
@@ -71,7 +72,8 @@ impl ModelLeader {
     /// Acts as a new leader that loads the checkpoint, and reads the indexes in reverse order.
     /// Returns the size in bytes of the checkpoint, and the resulting list of blocks.
     fn successor(&self) -> (usize, PackList) {
-        let (mut bytes, mut store) = (Vec::new(), PackStore::default());
+        let mut bytes = Vec::new();
+        let mut store = PackStore::default();
         self.store.encode(&mut bytes);
         store.load(&bytes).unwrap();
         assert_eq!(store, self.store);
@@ -143,7 +145,8 @@ proptest! {
 
 #[test]
 fn a_running_cluster_holds_all_that_it_may_still_add() {
-    let (mut held, added) = (Held::default(), RaftGroupId(2));
+    let mut held = Held::default();
+    let added = RaftGroupId(2);
     held.add_future(7, &BTreeMap::from([(GROUP, 9), (added, 4)]));
     held.add_future(7, &BTreeMap::from([(GROUP, 5)]));
     assert!(

@@ -104,7 +104,8 @@ impl AbortedList {
     /// Reads the blocks of a partition that ends at `end`.
     pub fn decode(reader: &mut Reader<'_>, end: Offset) -> Result<AbortedList, DecodeError> {
         let mut list = AbortedList::default();
-        let (mut marker, mut earliest) = (Offset(0), Offset(0));
+        let mut marker = Offset(0);
+        let mut earliest = Offset(0);
         let disorder = DecodeError::OutOfOrder("aborted transactions");
         for _ in 0..reader.count("blocks of aborted transactions", usize::MAX)? {
             let later_from = Offset(reader.i64()?);

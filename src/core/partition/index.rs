@@ -479,7 +479,8 @@ mod tests {
 
     /// An index of runs with two records of `bytes` each.
     fn of_runs(count: i64, bytes: u32) -> Index {
-        let (mut index, bytes) = (Index::default(), 2 * bytes);
+        let mut index = Index::default();
+        let bytes = 2 * bytes;
         for number in 0..count {
             index.append(RunPlace {
                 base_offset: Offset(2 * number),
@@ -511,7 +512,8 @@ mod tests {
     fn an_estimate_of_bytes_counts_no_runs_that_were_truncated() {
         let mut index = of_runs(5, 100);
         index.evict_before(Position(5));
-        let (offset, entry) = (Offset(2), Position(1));
+        let offset = Offset(2);
+        let entry = Position(1);
         let next = IndexEntry { offset, entry, bytes_before: u64::MAX, max_timestamp_before: 0 };
         index.release(next, Offset(10), Position(5));
         index.truncate(Position(3), 400);

@@ -203,7 +203,8 @@ impl Partition {
         let mut all =
             Transactions { forgotten, last_markers: records_end..end, ..Transactions::default() };
         for _ in 0..reader.count("open transactions", usize::MAX)? {
-            let (producer_id, first) = (reader.i64()?, Offset(reader.i64()?));
+            let producer_id = reader.i64()?;
+            let first = Offset(reader.i64()?);
             if !(Offset(0)..end).contains(&first) || !all.begin(producer_id, first) {
                 return Err(misfit());
             }

@@ -58,7 +58,8 @@ pub fn acknowledgements<'a>(
     batches: impl Iterator<Item = AcknowledgementBatch<'a>>,
     is_renewal: bool,
 ) -> Result<Vec<Acknowledgement>, QueueRefusal> {
-    let (mut all, mut reached) = (Vec::<Acknowledgement>::new(), 0);
+    let mut all = Vec::<Acknowledgement>::new();
+    let mut reached = 0;
     for AcknowledgementBatch { first, last, types: numbers } in batches {
         if first < 0 || first > last || last == i64::MAX {
             return Err(invalid("An acknowledgement has a wrong range of offsets."));
@@ -198,7 +199,8 @@ impl Live {
         lock: Lock,
         at_once: i64,
     ) -> Option<RangeState> {
-        let (rules, deliveries) = (&env.rules, lock.deliveries);
+        let rules = &env.rules;
+        let deliveries = lock.deliveries;
         if u32::from(deliveries) >= rules.deliveries_max {
             return self.after_last(env, count, lock, LetterCause::DeliveredTooOften);
         }

@@ -100,7 +100,8 @@ impl Live {
             return self.levels[step.level].read_keys(covered, batches);
         }
         let highest_level = self.levels.len() - 1;
-        let (level, now) = (&mut self.levels[step.level], env.now.wallclock.0);
+        let level = &mut self.levels[step.level];
+        let now = env.now.wallclock.0;
         let soon = now.saturating_add(HORIZON_MS);
         let is_wake = step.kind == QueueReadKind::Wake;
         let start = if is_wake { step.offsets.start } else { level.next };
@@ -152,7 +153,8 @@ impl Live {
             waiting: None,
             met: 0,
         };
-        let (mut stored, mut looked_at) = (0, 0);
+        let mut stored = 0;
+        let mut looked_at = 0;
         for (batch, header) in batches.filter(|(_, header)| !header.is_control()) {
             if looked_at >= TURN_DECOMPRESSED_BYTES {
                 sieve.offsets.end = sieve.offsets.end.min(header.base_offset);
@@ -226,7 +228,9 @@ impl Sieve<'_> {
     /// the classified batches.
     fn finish(mut self, old: Option<(i64, DelayedRange)>, bytes: u32) {
         self.end_run();
-        let (end, floor, level) = (self.offsets.end, self.horizon, self.level);
+        let end = self.offsets.end;
+        let floor = self.horizon;
+        let level = self.level;
         let size = DELAYED_RANGE_SIZES * level.delayed_ranges.len() / self.bounds.delayed_ranges;
         let bytes_max = self.bounds.delayed_range_bytes << size.min(DELAYED_RANGE_SIZES - 1);
         let mut new = self.waiting.map(|DelayedRecords { first, wake, count }| {
@@ -242,7 +246,8 @@ impl Sieve<'_> {
             }
             Some((first, old)) if (old.bytes + bytes) as usize <= bytes_max => {
                 let (wake, count) = new.map_or((old.wake, 0), |(_, new)| (new.wake, new.count));
-                let (wake, count) = (old.wake.min(wake), old.count + count);
+                let wake = old.wake.min(wake);
+                let count = old.count + count;
                 new = Some((
                     first,
                     DelayedRange { end, floor, wake, count, bytes: old.bytes + bytes },
@@ -283,7 +288,9 @@ impl PriorityLevel {
         let Some(chains) = self.chains.as_mut().filter(|chains| is_next(&chains.unread)) else {
             return 0;
         };
-        let (mut looked_at, mut followers, mut gone) = (0, Ranges::default(), Ranges::default());
+        let mut looked_at = 0;
+        let mut followers = Ranges::default();
+        let mut gone = Ranges::default();
         for (batch, header) in batches.filter(|(_, header)| !header.is_control()) {
             if looked_at >= TURN_DECOMPRESSED_BYTES {
                 covered.end = header.base_offset;

@@ -121,7 +121,8 @@ impl RecordTally {
         if self.wake > now || self.waiting == 0 {
             return self;
         }
-        let (ready, waiting) = (self.ready + 1, self.waiting - 1);
+        let ready = self.ready + 1;
+        let waiting = self.waiting - 1;
         RecordTally { ready, waiting, since: self.since.min(self.wake), wake: i64::MAX, ..self }
     }
 }
@@ -193,7 +194,8 @@ impl PriorityLevel {
     /// result if consumers have changed those records during the read, or if too many results are
     /// stored.
     fn keep(&mut self, env: &Env<'_>, count: &CountingRead, tally: RecordTally) -> Option<()> {
-        let (start, is_next) = (count.offsets.start, count.offsets.start == self.uncounted());
+        let start = count.offsets.start;
+        let is_next = count.offsets.start == self.uncounted();
         let Tallies { of_delayed_ranges, unseen, front, .. } = &mut self.tallies;
         match count.subject {
             Subject::Front => {
@@ -231,10 +233,15 @@ impl Live {
     /// Counts the queue's unfinished records by their state. The start offset and the lag are left
     /// at 0, since they come from the committed state.
     pub fn count_records(&self, env: &Env<'_>) -> QueueState {
-        let (now, mut state) = (env.now.wallclock.0, QueueState::default());
-        let (mut all, mut ready, mut uncounted, mut offered) = (0, 0, 0, 0);
+        let now = env.now.wallclock.0;
+        let mut state = QueueState::default();
+        let mut all = 0;
+        let mut ready = 0;
+        let mut uncounted = 0;
+        let mut offered = 0;
         for level in &self.levels {
-            let (unlisted, rest) = (level.unlisted(now), size(&(level.uncounted()..env.end)));
+            let unlisted = level.unlisted(now);
+            let rest = size(&(level.uncounted()..env.end));
             all += level.unfinished() - level.dying.offsets() + unlisted.ready + unlisted.waiting;
             ready += level.ready(now);
             uncounted = rest.max(uncounted);
@@ -287,7 +294,9 @@ impl Live {
 
     /// The reads that are needed to bring the queue's counts up to date.
     pub fn survey(&mut self, env: &Env<'_>) -> Vec<CountingRead> {
-        let (now, number, mut all) = (env.now.wallclock.0, self.number, Vec::new());
+        let now = env.now.wallclock.0;
+        let number = self.number;
+        let mut all = Vec::new();
         let needs_tallies = self.needs_tallies(env);
         for (at, level) in self.levels.iter_mut().enumerate() {
             if let Some(chains) = &mut level.chains {
@@ -333,7 +342,9 @@ impl Live {
         end: i64,
         batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
     ) -> (usize, Option<CountingRead>) {
-        let (now, rules, highest) = (env.now.wallclock.0, &env.rules, self.levels.len() - 1);
+        let now = env.now.wallclock.0;
+        let rules = &env.rules;
+        let highest = self.levels.len() - 1;
         let mut tally = RecordTally { end: end.min(count.offsets.end), ..RecordTally::EMPTY };
         if count.number != self.number || count.level > highest || tally.end <= count.offsets.start
         {

@@ -57,7 +57,8 @@ impl Live {
     /// Passes the queue's unfinished records to `first`. The work grows with the records that the
     /// queue tracks one by one, which are bounded, and not with those that wait in the log.
     pub fn list(&self, env: &Env<'_>, first: &mut FirstRanges) {
-        let (now, wanted) = (env.now.wallclock.0, first.from.unwrap_or(0)..i64::MAX);
+        let now = env.now.wallclock.0;
+        let wanted = first.from.unwrap_or(0)..i64::MAX;
         let enough = first.max + 1;
         for (offsets, lock) in self.locks.within(wanted.clone()).take(enough) {
             let left = lock.until.max(env.now.time).since(env.now.time).as_millis() as i64;

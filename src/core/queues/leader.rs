@@ -140,7 +140,9 @@ impl QueueLeader {
     /// Replaces a queue by one that a mirror has sent. Returns false if the Raft group has no room
     /// for it.
     pub(crate) fn import(&mut self, store: &QueueStore, id: QueueId, queue: &Queue) -> bool {
-        let (all, old, new) = (store.places(), store.places_of(id), queue.places());
+        let all = store.places();
+        let old = store.places_of(id);
+        let new = queue.places();
         // The Raft group's limit on offset ranges and delayed ranges only has to hold without this
         // queue. So the last queue that is imported may exceed it, as a delivery may.
         let fits = |all, old, new| new <= old || all - old < self.bounds.places;
@@ -210,7 +212,8 @@ impl QueueLeader {
                 self.queues.entry(id).or_insert(live)
             }
         };
-        let (expiry, parked) = (live.next_expiry, live.parked());
+        let expiry = live.next_expiry;
+        let parked = live.parked();
         live.follow(env);
         let (result, letters) = work(live);
         self.parked = self.parked + live.parked() - parked;

@@ -150,7 +150,8 @@ impl ShareMembers {
             member.topics = topics;
         }
         let portions = member.topics.iter().filter_map(|name| {
-            let ((topic, count), readers) = (find(name)?, &group.readers[name]);
+            let (topic, count) = find(name)?;
+            let readers = &group.readers[name];
             let teams = (readers.len() * count).div_ceil(SHARE_ASSIGNED_MAX);
             let step = teams.min(readers.len()).min(count);
             let first = readers.partition_point(|reader| *reader < member.number) % step;
@@ -215,7 +216,8 @@ impl ShareMembers {
         if self.next_expiry > now {
             return;
         }
-        let (mut silent, mut next) = (Vec::new(), Time::NEVER);
+        let mut silent = Vec::new();
+        let mut next = Time::NEVER;
         for (group_id, group) in &self.groups {
             for (id, member) in &group.members {
                 match member.until <= now {

@@ -335,8 +335,10 @@ impl PriorityLevel {
         if delayed_range.is_none() && !has_unseen {
             return Ok(None);
         }
-        let (Footprint { ranges, delayed_ranges }, bounds) = (env.places, &env.bounds);
-        let (listed, own) = (self.unfinished(), self.delayed_ranges.len());
+        let Footprint { ranges, delayed_ranges } = env.places;
+        let bounds = &env.bounds;
+        let listed = self.unfinished();
+        let own = self.delayed_ranges.len();
         // A priority level that tracks no waiting records one by one ignores the limit that all
         // queues of the Raft group share, so that other queues can't hold it up.
         let parks_many = self.parked() > bounds.unfinished / 100;

@@ -98,7 +98,8 @@ impl<T: Copy + PartialEq> Ranges<T> {
         let mut parts = self.within(wanted).peekable();
         let (first, _) = parts.peek()?;
         let start = first.start;
-        let (mut end, mut left) = (start, records);
+        let mut end = start;
+        let mut left = records;
         for (offsets, _) in parts {
             if left == 0 || offsets.start > end + NEAR_OFFSETS {
                 break;
@@ -128,7 +129,8 @@ impl<T: Copy + PartialEq> Ranges<T> {
         }
         let RangeIndex { chunk, at } = self.find(wanted.start);
         let (range, value) = &mut self.chunks.get_mut(chunk)?[at];
-        let (part, value) = (wanted.start.max(range.start)..wanted.end.min(range.end), *value);
+        let part = wanted.start.max(range.start)..wanted.end.min(range.end);
+        let value = *value;
         match (range.start < part.start, part.end < range.end) {
             _ if part.is_empty() => return None,
             (false, false) => self.delete(RangeIndex { chunk, at }),

@@ -136,16 +136,19 @@ impl QueueRecord {
     /// The records in `bytes`, up to the first that can't be read.
     pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<QueueRecord, DecodeError>> {
         read_all(bytes, |reader| {
-            let (tag, id) = (reader.u8()?, QueueId::decode(reader)?);
+            let tag = reader.u8()?;
+            let id = QueueId::decode(reader)?;
             match tag {
                 1 => {
-                    let (number, levels) = (reader.u64()?, reader.u8()?);
+                    let number = reader.u64()?;
+                    let levels = reader.u8()?;
                     Ok(QueueRecord::Begin { id, number, levels, offset: offset(reader)? })
                 }
                 2 => Ok(QueueRecord::Drop(id)),
                 3 => Ok(QueueRecord::Change(id, read_edits(reader)?)),
                 4 => {
-                    let (print, number) = (reader.u64()?, reader.u64()?);
+                    let print = reader.u64()?;
+                    let number = reader.u64()?;
                     Ok(QueueRecord::Copied(
                         id,
                         ImportedState { print, number, has_run: reader.boolean()? },
@@ -202,7 +205,9 @@ impl Edit {
 
     fn decode(reader: &mut Reader<'_>) -> Result<Edit, DecodeError> {
         let delayed_range = |reader: &mut Reader<'_>| {
-            let (end, floor, wake) = (offset(reader)?, reader.i64()?, reader.i64()?);
+            let end = offset(reader)?;
+            let floor = reader.i64()?;
+            let wake = reader.i64()?;
             Ok(DelayedRange { end, floor, wake, count: reader.u32()?, bytes: reader.u32()? })
         };
         Ok(match reader.u8()? {

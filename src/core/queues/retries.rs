@@ -109,7 +109,8 @@ impl Retries {
     /// Notes that a fetch begins to take final attempts, and lets more of them share a fetch if
     /// their backlog doesn't shrink.
     pub fn on_last_fetch(&mut self, now: i64) {
-        let (pile, size) = (&mut self.pile, self.last.offsets());
+        let pile = &mut self.pile;
+        let size = self.last.offsets();
         let sample = PileSample { at: now, records: size };
         let before = *pile.compared.get_or_insert(sample);
         if pile.fetches >= PILE_FETCHES && now.abs_diff(before.at) >= PILE_MS {

@@ -101,7 +101,8 @@ impl Queue {
 
     /// Appends the journal records that would rebuild this queue's state.
     pub(super) fn encode(&self, id: QueueId, out: &mut Vec<u8>) {
-        let (number, levels) = (self.number, self.levels.len() as u8);
+        let number = self.number;
+        let levels = self.levels.len() as u8;
         QueueRecord::Begin { id, number, levels, offset: 0 }.encode(out);
         let mut edits = self.edits();
         edits.extend((self.dead > 0).then_some((0, Edit::Dead(self.dead))));

@@ -92,8 +92,8 @@ struct QueueWorld {
 
 impl QueueWorld {
     fn new(levels: u8, is_ordered: bool) -> QueueWorld {
-        let (store, now) =
-            (QueueStore::default(), Now { time: Time(0), wallclock: Wallclock(1 << 40) });
+        let store = QueueStore::default();
+        let now = Now { time: Time(0), wallclock: Wallclock(1 << 40) };
         let mut leader =
             QueueLeader::recover(&store, ShareMembers::new(CoordinatorStart::default()), BOUNDS);
         assert!(leader.begin(&store, ID, 1, levels, 0));
@@ -128,7 +128,8 @@ impl QueueWorld {
     }
 
     fn produce(&mut self, records: &[(i64, usize)]) {
-        let (first, now) = (self.end(), self.now.wallclock.0);
+        let first = self.end();
+        let now = self.now.wallclock.0;
         let text = |name: &str, number: String| (name.into(), Some(number.into_bytes()));
         let headers = records.iter().zip(first..).map(|((delay, priority), offset)| {
             self.model.insert(
@@ -150,7 +151,8 @@ impl QueueWorld {
     /// Fetches records for a consumer. Returns how many were acquired.
     fn fetch(&mut self, owner: u64, records: usize, batches_max: usize) -> usize {
         let acquired = self.with(|live, env, batches| {
-            let (mut want, mut acquired) = (Want::new(records, false), Vec::new());
+            let mut want = Want::new(records, false);
+            let mut acquired = Vec::new();
             while let Some(mut step) = live.step(env, &want) {
                 let read =
                     batches.iter().filter(|(_, header)| header.last_offset() >= step.offsets.start);
@@ -253,7 +255,8 @@ impl QueueWorld {
             }
             Action::NewLeader => {
                 self.with(|_, _, _| ());
-                let (mut bytes, mut loaded) = (Vec::new(), QueueStore::default());
+                let mut bytes = Vec::new();
+                let mut loaded = QueueStore::default();
                 self.store.encode(&mut bytes);
                 loaded.load(&bytes).unwrap();
                 assert_eq!(loaded, self.store);

@@ -89,8 +89,8 @@ impl Ballot {
         if !may_vote || !has_valid_numbers(&request.message) {
             return None;
         }
-        let (to, mut message) =
-            (node_of(from)?, Message { msg_type, to: from, term, ..Message::default() });
+        let to = node_of(from)?;
+        let mut message = Message { msg_type, to: from, term, ..Message::default() };
         if commit < discarded.index.0 {
             // The candidate doesn't know that the last entry of this replica's snapshot is
             // committed, so the vote is refused. The refusal names that entry, which the candidate

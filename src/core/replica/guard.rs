@@ -105,12 +105,14 @@ impl Replica {
     /// asks it for a pre-vote in the leader's own term. That changes nothing at the leader, whose
     /// refusal names the index and term of its last committed entry.
     pub(super) fn doubt_commit(&mut self, heartbeat: &mut Message) {
-        let (log, term) = (&self.raw.raft.raft_log, heartbeat.term);
+        let log = &self.raw.raft.raft_log;
+        let term = heartbeat.term;
         if heartbeat.commit <= log.committed || log.last_term() == term || term < self.term().0 {
             return;
         }
         self.doubted = TermAndIndex { term, index: std::mem::take(&mut heartbeat.commit) };
-        let (msg_type, to) = (MessageType::MsgRequestPreVote, heartbeat.from);
+        let msg_type = MessageType::MsgRequestPreVote;
+        let to = heartbeat.from;
         self.outbox.push_back(Message { msg_type, to, term, ..Message::default() });
     }
 
@@ -238,7 +240,8 @@ mod tests {
         };
         assert_eq!(member.step(incoming(&heartbeat)), Ok(()));
         heartbeat.commit = 4;
-        let (leader, last) = (NodeId(1), LogIndex(3));
+        let leader = NodeId(1);
+        let last = LogIndex(3);
         let lost = LostEntries::Lost { leader, acknowledged: LogIndex(4), last };
         assert_eq!(member.step(incoming(&heartbeat)), Err(lost));
         heartbeat.term = 1;

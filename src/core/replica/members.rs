@@ -273,7 +273,8 @@ mod tests {
             let changed = |one: &[NodeId], other: &[NodeId]| {
                 one.iter().filter(|node| !other.contains(node)).count()
             };
-            let (old, new) = (&members.voters, &next.voters);
+            let old = &members.voters;
+            let new = &next.voters;
             assert!(changed(old, new) + changed(new, old) <= 1, "one voter at a time");
             members = next;
             seen.push((members.voters.clone(), members.learners.clone()));

@@ -248,7 +248,8 @@ impl Replica {
     /// Where the last entry ends that a member is known to have, if this replica leads and Raft's
     /// log in memory reaches back to that entry.
     pub(crate) fn matched_end(&self, member: NodeId) -> Option<Position> {
-        let (matched, store) = (self.matched(member), self.raw.store());
+        let matched = self.matched(member);
+        let store = self.raw.store();
         (matched.0 > 0 && store.term_at(matched).is_some()).then(|| store.end_of(matched))
     }
 

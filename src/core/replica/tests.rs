@@ -135,7 +135,8 @@ fn talk(one: &mut Replica, other: &mut Replica) {
 
 /// Two of three members. The first one leads.
 fn led_by_the_first() -> (Replica, Replica) {
-    let (mut leader, mut other) = (member(0), member(1));
+    let mut leader = member(0);
+    let mut other = member(1);
     leader.campaign();
     talk(&mut leader, &mut other);
     assert!(leader.is_leader());
@@ -145,7 +146,8 @@ fn led_by_the_first() -> (Replica, Replica) {
 #[test]
 fn a_leader_that_finds_its_own_removal_leads_no_longer() {
     let (mut leader, _) = led_by_the_first();
-    let (voters, learners) = (vec![NodeId(1), NodeId(2)], vec![]);
+    let voters = vec![NodeId(1), NodeId(2)];
+    let learners = vec![];
     leader.change_members(&Members { version: 1, voters, learners });
     assert!(!leader.is_leader());
     assert_eq!(leader.next_entry(), None);
@@ -154,7 +156,8 @@ fn a_leader_that_finds_its_own_removal_leads_no_longer() {
 #[test]
 fn who_finds_its_own_removal_while_it_stands_for_election_is_not_elected() {
     for rounds in 0..4 {
-        let (mut candidate, mut other) = (member(0), member(1));
+        let mut candidate = member(0);
+        let mut other = member(1);
         candidate.campaign();
         for _ in 0..rounds {
             tell(&mut candidate, &mut other);
@@ -274,7 +277,8 @@ fn who_was_just_started_votes_for_who_has_less_if_who_had_more_is_gone() {
 #[test]
 fn who_may_have_lost_its_past_votes_for_nobody_and_does_not_stand_before_it_has_listened() {
     let new = |node| Replica::new(ReplicaStart { may_be_lost: true, ..one_of_three(node) });
-    let (mut candidate, mut voter) = (member(0), new(1));
+    let mut candidate = member(0);
+    let mut voter = new(1);
     tick(&mut voter, LISTENING_TICKS - 1);
     candidate.campaign();
     talk(&mut candidate, &mut voter);

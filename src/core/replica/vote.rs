@@ -95,7 +95,8 @@ impl VoteFile {
 
     /// The bytes of this state, without the zeros that fill its slot.
     pub fn copy(&self) -> [u8; VOTE_COPY_BYTES] {
-        let (vote, mut slot) = (self.vote, [0; VOTE_COPY_BYTES]);
+        let vote = self.vote;
+        let mut slot = [0; VOTE_COPY_BYTES];
         let (magic, end) = if self.held_by_all.0 > 0 { (MAGIC, 64) } else { (THIRD_MAGIC, 56) };
         slot[0..4].copy_from_slice(&magic);
         slot[8..16].copy_from_slice(&self.sequence.to_le_bytes());

@@ -71,7 +71,8 @@ fn histogram(low: u64, high: u64) -> Histogram<u64> {
 
 impl Default for Stages {
     fn default() -> Self {
-        let (queue, flush) = (durations(), durations());
+        let queue = durations();
+        let flush = durations();
         Stages { queue, flush, commit: durations(), total: durations() }
     }
 }

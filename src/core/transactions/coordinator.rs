@@ -183,8 +183,8 @@ impl TransactionLeader {
         if self.ids.len() >= TRANSACTIONAL_IDS_MAX {
             return Err(TransactionRefusal::TooMany);
         }
-        let (producer_id, now) =
-            ((context.producer_id)().ok_or(TransactionRefusal::Busy)?, context.now);
+        let producer_id = (context.producer_id)().ok_or(TransactionRefusal::Busy)?;
+        let now = context.now;
         let state = IdState::new(producer_id, timeout_ms, now.wallclock);
         let mut live = LiveId::new(id.into(), state, now);
         live.record(&mut self.outbox);
@@ -260,7 +260,8 @@ impl TransactionLeader {
         let then = groups.map(|groups| {
             let LiveId { id, state, .. } = &self.ids[id];
             let number = state.number - u64::from(state.phase == Phase::Ongoing);
-            let (producer, until) = (state.producer, now.time.after_ms(TRANSACTION_WAIT_MS));
+            let producer = state.producer;
+            let until = now.time.after_ms(TRANSACTION_WAIT_MS);
             TransactionFollowUp::Step(TransactionStep::Await(
                 id.clone(),
                 Waiter { caller, producer, groups, number, until },
@@ -292,7 +293,8 @@ impl TransactionLeader {
         {
             return Err(TransactionRefusal::TooMany);
         }
-        let (begins, known) = (live.state.phase != Phase::Ongoing, live.state.groups.len());
+        let begins = live.state.phase != Phase::Ongoing;
+        let known = live.state.groups.len();
         if begins {
             live.enter(Phase::Ongoing, now);
             live.state.number += 1;
@@ -377,7 +379,8 @@ impl TransactionLeader {
     ) {
         let (message, recorded) = match admitted.map(|()| &self.ids[id]) {
             Ok(LiveId { state, recorded, .. }) => {
-                let (number, timeout_ms) = (state.number, state.timeout_ms);
+                let number = state.number;
+                let timeout_ms = state.timeout_ms;
                 let owed = state.owed_to(from).collect();
                 (TransactionMessage::Admit { asker, number, timeout_ms, owed }, Some(*recorded))
             }
@@ -453,7 +456,8 @@ impl TransactionLeader {
         context: &mut TransactionContext<'_>,
     ) {
         let Some(live) = self.ids.get_mut(id) else { return };
-        let (mut producer, was_open) = (live.state.producer, live.state.phase == Phase::Ongoing);
+        let mut producer = live.state.producer;
+        let was_open = live.state.phase == Phase::Ongoing;
         let commit = matches!(end, EndDecision::Asked { commit: true, .. });
         let (phase, rise) = match end {
             EndDecision::Asked { .. } if commit => (Phase::Committed, Some(Rise::End)),
@@ -467,7 +471,8 @@ impl TransactionLeader {
         }
         live.enter(phase, context.now);
         self.parts -= std::mem::take(&mut live.parts).len();
-        let (number, own) = (live.state.number, self.outbox.own.group);
+        let number = live.state.number;
+        let own = self.outbox.own.group;
         let outcome = Outcome { producer, number, commit };
         let mut others = std::mem::take(&mut live.state.groups);
         others.retain(|group| *group != own);

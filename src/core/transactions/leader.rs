@@ -159,8 +159,8 @@ impl TransactionLeader {
                 self.on_remind(from, &id, producer, number, abort, context);
             }
             TransactionMessage::Describe { caller } => {
-                let (asker, keys) =
-                    (ParticipantRequestId { term, caller }, self.participant.written(producer.id));
+                let asker = ParticipantRequestId { term, caller };
+                let keys = self.participant.written(producer.id);
                 self.outbox.send(
                     from,
                     &id,

@@ -120,8 +120,9 @@ impl Participant {
     }
 
     fn insert(&mut self, opened: Opened, now: Time, remind_ms: u32) {
-        let (added, written, remind_at) =
-            (BTreeSet::new(), BTreeSet::new(), now.after_ms(remind_ms));
+        let added = BTreeSet::new();
+        let written = BTreeSet::new();
+        let remind_at = now.after_ms(remind_ms);
         let open = OpenTransaction { opened, added, written, remind_at, admitted_at: None };
         self.open.insert(open.opened.producer.id, open);
         self.next_look.get_or_insert(now.after_ms(REPEAT_MS));
@@ -248,8 +249,10 @@ impl TransactionLeader {
         // the same journal, so the data needn't wait until that record is committed.
         match self.admit(coordinator, enrolment, now) {
             Ok(live) => {
-                let (id, since) = (live.id.clone(), now.wallclock);
-                let (number, timeout_ms) = (live.state.number, live.state.timeout_ms);
+                let id = live.id.clone();
+                let since = now.wallclock;
+                let number = live.state.number;
+                let timeout_ms = live.state.timeout_ms;
                 let opened = Opened { id, coordinator, producer, number, since, timeout_ms };
                 self.open(opened, parts, now);
                 true
@@ -273,7 +276,8 @@ impl TransactionLeader {
         if coordinator != self.outbox.own.group {
             let proven = self.participant.proven_term(coordinator);
             let message = TransactionMessage::Inherit { caller, proven, number };
-            let (id, until) = (id.clone(), now.time.after_ms(INHERIT_WAIT_MS));
+            let id = id.clone();
+            let until = now.time.after_ms(INHERIT_WAIT_MS);
             let question =
                 CoordinatorQuestion { coordinator, id, producer, message, ended: 0, until };
             self.ask(caller, question, now.time);

@@ -19,7 +19,8 @@ const ENROLMENT: Enrolment<'_> =
 
 #[test]
 fn records_have_the_bytes_that_journals_hold() {
-    let (id, since): (Rc<str>, _) = ("a".into(), Wallclock(6));
+    let id: Rc<str> = "a".into();
+    let since = Wallclock(6);
     let state = IdState {
         former: Some((PRODUCER, Rise::Forced)),
         phase: Phase::Ongoing,
@@ -68,7 +69,8 @@ fn envelope(term: u64, message: TransactionMessage) -> Envelope {
 
 #[test]
 fn messages_are_read_as_they_were_written() {
-    let (caller, parts) = (ASKER.caller, vec![TransactionPart::Partition(KEY)]);
+    let caller = ASKER.caller;
+    let parts = vec![TransactionPart::Partition(KEY)];
     for message in [
         TransactionMessage::Enrol { caller, proven: Term(2), protocol: Protocol::V1, parts },
         TransactionMessage::Admit { asker: ASKER, number: 5, timeout_ms: 6, owed: vec![OUTCOME] },
@@ -80,7 +82,8 @@ fn messages_are_read_as_they_were_written() {
         TransactionMessage::Inherit { caller, proven: Term(2), number: 4 },
         TransactionMessage::Partitions { asker: ASKER, keys: vec![PartitionKey(KEY.0)] },
     ] {
-        let (envelope, mut bytes) = (envelope(2, message), Vec::new());
+        let envelope = envelope(2, message);
+        let mut bytes = Vec::new();
         envelope.encode(&mut bytes);
         assert_eq!(Envelope::decode_all(&bytes).collect::<Vec<_>>(), [Ok(envelope)]);
         assert!(
@@ -102,7 +105,8 @@ fn new_leader() -> TransactionLeader {
 }
 
 fn receive(leader: &mut TransactionLeader, envelope: Envelope) {
-    let (now, producer_id) = (Now::default(), &mut || None);
+    let now = Now::default();
+    let producer_id = &mut || None;
     let mut context = TransactionContext {
         now,
         id_expiration_ms: 1,

@@ -130,11 +130,13 @@ impl TransactionLeader {
 
     fn on_timer(&mut self, id: Rc<str>, context: &mut TransactionContext<'_>) {
         let Some(live) = self.ids.get_mut(&id) else { return };
-        let (now, deadline) = (context.now.time, self.timers.deadline(live));
+        let now = context.now.time;
+        let deadline = self.timers.deadline(live);
         live.clock.timer = Time::NEVER;
         live.waiters.retain(|waiter| waiter.until > now);
         live.drop_outcomes(&mut self.outbox, |to, _| (context.is_given_up)(to));
-        let (is_open, owes) = (live.state.phase == Phase::Ongoing, live.state.unconfirmed.len());
+        let is_open = live.state.phase == Phase::Ongoing;
+        let owes = live.state.unconfirmed.len();
         let is_durable = self.outbox.is_applied(live.recorded);
         // The timer may run just after a decision. Only repeat an outcome that was already owed at
         // the timer's last run, or is older than `REPEAT_MS`. A newer one is still on its way.

@@ -27,7 +27,8 @@ impl AclMark {
     /// Checks the settings against the mark. A node that is alone and has no certificate needs no
     /// thread, because ACLs and a second node are never allowed together there.
     pub fn start(config: &Config) -> Result<Option<AclMark>> {
-        let (dir, peers) = (config.data_dir.clone(), config.security.peers);
+        let dir = config.data_dir.clone();
+        let peers = config.security.peers;
         let is_set = dir.join(NAME).exists();
         if is_set && peers != PeerSecurity::Required {
             return Err(ConfigError(format!(

@@ -59,7 +59,8 @@ impl AuditLog {
     fn new(target: AuditTarget, node: NodeId) -> Result<(AuditLog, AuditWriter)> {
         let file = open(&target)?;
         let (sender, jobs) = flume::bounded(AUDIT_EVENTS_MAX);
-        let (shared, clock) = (Arc::<AuditSignals>::default(), Clock::start());
+        let shared = Arc::<AuditSignals>::default();
+        let clock = Clock::start();
         let log = AuditLog { jobs: sender, shared: shared.clone() };
         let warnings = WarningLimiter::new(clock);
         Ok((

@@ -52,7 +52,8 @@ mod tests {
     #[test]
     fn steps_run_on_another_thread_unless_their_connection_has_gone() {
         let threads = Handshakes::start(1).unwrap();
-        let ((release, released), (tell, told)) = (flume::bounded(0), flume::unbounded());
+        let (release, released) = flume::bounded(0);
+        let (tell, told) = flume::unbounded();
         let mut slow = Box::pin(threads.compute(move || released.recv().unwrap()));
         assert_eq!(block_on(poll_once(&mut slow)), None);
         assert_eq!(block_on(poll_once(threads.compute(move || tell.send(()).unwrap()))), None);

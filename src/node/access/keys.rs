@@ -168,7 +168,8 @@ impl KeyReader {
 
     /// Reads the keys. If that fails, the old ones stay.
     fn renew(&mut self) {
-        let (source, before) = (&self.source, self.last.take());
+        let source = &self.source;
+        let before = self.last.take();
         match read(source).and_then(|text| Ok((KeySet::parse(&text)?, text))) {
             Ok((set, text)) => {
                 let count = set.count();

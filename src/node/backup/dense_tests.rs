@@ -45,9 +45,13 @@ impl Dirs {
 
     /// Writes a file with blocks of these sizes, one for each offset from 0 on.
     fn settle(&self, number: u32, sizes: &[u32]) -> (Vec<u8>, Directory) {
-        let (file, mut content, mut blocks) = (DenseId(number), Vec::new(), Vec::new());
+        let file = DenseId(number);
+        let mut content = Vec::new();
+        let mut blocks = Vec::new();
         for (offset, &bytes) in (0..).zip(sizes) {
-            let (first, next, at) = (Offset(offset), Offset(offset + 1), content.len() as u64);
+            let first = Offset(offset);
+            let next = Offset(offset + 1);
+            let at = content.len() as u64;
             let block = Block { first, next, max_timestamp: 0, at, bytes, file };
             let batches: Vec<u8> = (0..bytes).map(|at| (at % 251) as u8).collect();
             content.extend(&batches);
@@ -135,7 +139,10 @@ fn a_copy_has_no_dead_extents_and_is_not_made_again_when_the_node_erases_them() 
     let (dirs, mut copy) = Dirs::new();
     let kept = |segment, pages: [u8; 5], seconds| {
         // The block's list of extents, with one entry, lies behind a segment of four pages.
-        let (file, first, next, at) = (DenseId(1), Offset(0), Offset(1), (1 << 44) + 16384);
+        let file = DenseId(1);
+        let first = Offset(0);
+        let next = Offset(1);
+        let at = (1 << 44) + 16384;
         let blocks = vec![(KEY, Block { first, next, max_timestamp: 0, at, bytes: 100, file })];
         let dead_extents = Some(DeadExtents {
             segment: SegmentId(segment),

@@ -391,7 +391,8 @@ impl Backup {
 
     /// Checks that the copied journal has all entries that the group's checkpoint covers.
     fn check_length(&self, copy: &JournalCopy, checkpoint: &Checkpoint) -> Result<()> {
-        let (tail, covered) = (copy.tail(), checkpoint.applied);
+        let tail = copy.tail();
+        let covered = checkpoint.applied;
         // Only a checkpoint that ends with a segment lets the node delete all of its segments.
         let is_trimmed =
             tail.at.is_none() && covered.end.0.is_multiple_of(self.facts.segment_bytes);

@@ -61,7 +61,8 @@ impl Running {
         let tail = JournalTail { append: Position(0), last_crc: 0 };
         let mut journal = Journal::new(GROUP, NODE, segments, tail, 1 << 20);
         journal.prepare_segments();
-        let (term, last) = (Term(1), Chain::default());
+        let term = Term(1);
+        let last = Chain::default();
         let mut running = Running { top, journal, term, last, is_late: false, late: Vec::new() };
         running.carry();
         running.append(entries);
@@ -90,7 +91,8 @@ impl Running {
     }
 
     fn append_runs(&mut self, runs: &[Run]) {
-        let (term, index) = (self.term, LogIndex(self.last.index.0 + 1));
+        let term = self.term;
+        let index = LogIndex(self.last.index.0 + 1);
         let stamp = EntryStamp { term, index, leader: NODE, appended_at: Wallclock(0) };
         let appended = self.journal.append(stamp, runs, |data| data.fill(7));
         self.last = Chain { index, term, crc: appended.crc, end: appended.end };
@@ -146,7 +148,8 @@ impl Running {
                 }
                 JournalOutput::RemoveSegment { segment } => {
                     // The node renames a deleted segment's file, and reuses it for a later segment.
-                    let (path, spare) = (self.path("data", segment.0), self.top.join("spare"));
+                    let path = self.path("data", segment.0);
+                    let spare = self.top.join("spare");
                     fs::rename(path, &spare).unwrap();
                     fs::write(spare, [7; SEGMENT_BYTES as usize]).unwrap();
                 }
@@ -164,7 +167,8 @@ impl Running {
     }
 
     fn copy(&self) -> (TargetDirectory, JournalCopy) {
-        let (from, to) = (self.top.join("data"), self.top.join("copy"));
+        let from = self.top.join("data");
+        let to = self.top.join("copy");
         let target = TargetDirectory::make(&from, SEGMENT_BYTES, &to).unwrap();
         let copy = JournalCopy::new(
             Directory::of(&from, NODE),
@@ -185,7 +189,8 @@ impl Running {
         &mut self,
         mut committed: impl FnMut(&mut Running) -> (u64, u64),
     ) -> Result<BackupResult, String> {
-        let (from, to) = (self.top.join("data"), self.top.join("copy"));
+        let from = self.top.join("data");
+        let to = self.top.join("copy");
         fs::create_dir(group_dir(&from, CATALOG_GROUP)).unwrap();
         fs::write(from.join("hutong.json"), serde_json::to_vec(&facts()).unwrap()).unwrap();
         let backup = Backup::prepare(&from, &to).unwrap();
@@ -424,7 +429,8 @@ fn an_unfinished_last_entry_is_left_out_unless_the_node_notes_that_it_was_on_dis
 #[test]
 fn a_backup_with_entries_that_were_replaced_meanwhile_is_none() {
     let mut node = Running::with(8);
-    let (before, mut asked) = (node.last, 0);
+    let before = node.last;
+    let mut asked = 0;
     node.append(2);
     let why = node.back_up(|node| {
         asked += 1;

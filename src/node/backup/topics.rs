@@ -76,7 +76,8 @@ impl StoredBackup {
     pub fn topics(&self) -> Result<Vec<StoredTopic>> {
         let catalog = self.catalog()?;
         let mut all = Vec::new();
-        let (mut by_key, mut by_first_key) = (BTreeMap::new(), BTreeMap::new());
+        let mut by_key = BTreeMap::new();
+        let mut by_first_key = BTreeMap::new();
         for topic in catalog.stored_topics() {
             for place in &topic.partitions {
                 by_key.insert(place.key, all.len());

@@ -170,7 +170,8 @@ impl Rounds {
     /// this call, and returns them.
     fn confirmed_settings(&self) -> Result<BucketConfig> {
         let shard = OwnShard::of(&self.node, 0);
-        let (asked_at, began) = (shard.facts()?.at, Instant::now());
+        let asked_at = shard.facts()?.at;
+        let began = Instant::now();
         while began.elapsed() < TIMEOUT {
             tell(&self.node.shards[0], BucketEvent::WantsBarrierProof);
             if let Some(config) = shard.facts()?.confirmed_after(asked_at) {

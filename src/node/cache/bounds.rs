@@ -56,8 +56,8 @@ impl CacheBounds {
     /// A line for the log, if the node has chosen the size of its cache.
     pub fn describe(&self, config: &Config) -> Option<String> {
         let recent = usize::from(config.shards) * config.recent_cache_bytes();
-        let (minutes, size) =
-            (self.age?.as_secs() / 60, ByteSize((self.node_bytes + recent) as u64));
+        let minutes = self.age?.as_secs() / 60;
+        let size = ByteSize((self.node_bytes + recent) as u64);
         (self.node_bytes > 0).then(|| {
             format!(
                 "records of the last {minutes} minutes stay in memory while a reader still needs \

@@ -57,7 +57,8 @@ pub(crate) fn start(bounds: CacheBounds, mailboxes: &[Mailbox]) -> io::Result<Ve
     if bounds.node_arenas() == 0 {
         return Ok(sides);
     }
-    let ((order, orders), (deliver, deliveries)) = (flume::bounded(1), flume::bounded(1));
+    let (order, orders) = flume::bounded(1);
+    let (deliver, deliveries) = flume::bounded(1);
     std::thread::Builder::new().name("cache-memory".to_string()).spawn(move || {
         host::lower_thread_priority();
         while orders.recv().is_ok() && deliver.send(ReadyArena::new()).is_ok() {}
@@ -96,7 +97,8 @@ struct CacheWatch {
 
 impl CacheWatch {
     fn run(mut self, deliveries: &flume::Receiver<Option<ReadyArena>>) {
-        let (mut next_check, mut next_glance) = (Instant::now(), Instant::now());
+        let mut next_check = Instant::now();
+        let mut next_glance = Instant::now();
         loop {
             match deliveries.recv_deadline(next_check.min(next_glance)) {
                 Ok(arena) => self.on_arena(arena),
@@ -141,7 +143,8 @@ impl CacheWatch {
                 self.grant(shard, None);
             }
         }
-        let (before, after) = (before.iter().sum::<usize>(), self.shares.arenas().sum::<usize>());
+        let before = before.iter().sum::<usize>();
+        let after = self.shares.arenas().sum::<usize>();
         if matches!(supply, Supply::Short { .. })
             && after < before
             && self.noted.is_none_or(|noted| noted.elapsed() >= NOTE_PAUSE)

@@ -165,10 +165,12 @@ mod tests {
     fn a_busy_shard_keeps_its_memory_and_asks_for_more_only_if_somebody_needs_the_entries() {
         const MIB: usize = 1 << 20;
         let asks = |busy_ticks, growth, needed_mib: usize| {
-            let (limit_bytes, appended_before) = (128 * MIB, 10 * MIB);
+            let limit_bytes = 128 * MIB;
+            let appended_before = 10 * MIB;
             let cache =
                 ShardCache { busy_ticks, limit_bytes, appended_before, ..ShardCache::default() };
-            let (older_bytes, needed_bytes) = (100 * MIB, needed_mib * MIB);
+            let older_bytes = 100 * MIB;
+            let needed_bytes = needed_mib * MIB;
             let used = CacheUse { older_bytes, needed_bytes, growth, ..CacheUse::default() };
             let Need { bytes, covers } = cache.need(used, 10 * MIB);
             (bytes / MIB, covers == COVERS_PLENTY)

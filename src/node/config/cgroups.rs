@@ -59,7 +59,8 @@ fn folders(root: &Path) -> Vec<PathBuf> {
 
 /// The same for each hierarchy, beginning with the process's own group.
 fn hierarchies(root: &Path) -> Vec<Vec<PathBuf>> {
-    let (groups, mounts) = (read(root, "proc/self/cgroup"), read(root, "proc/self/mountinfo"));
+    let groups = read(root, "proc/self/cgroup");
+    let mounts = read(root, "proc/self/mountinfo");
     let mounts: Vec<Mount<'_>> = mounts.lines().filter_map(Mount::parse).collect();
     let mut folders = Vec::new();
     for line in groups.lines() {

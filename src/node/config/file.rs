@@ -165,7 +165,8 @@ fn insert<T: Args + DeserializeOwned>(
     name: String,
     value: Value,
 ) -> Result<(), String> {
-    let (key, value) = (key.escape_debug(), joined(&name, &value).unwrap_or(value));
+    let key = key.escape_debug();
+    let value = joined(&name, &value).unwrap_or(value);
     // An empty value is refused: it may come from a template whose variable wasn't set, and must
     // not turn a protection off.
     let needs_value = name != "super-users" && names::<SecurityOptions>().contains(&name);

@@ -44,7 +44,8 @@ pub(super) fn add(
         Ok(())
     };
     for (variable, value) in environment {
-        let (variable, value) = (variable.to_string_lossy(), value.to_string_lossy());
+        let variable = variable.to_string_lossy();
+        let value = value.to_string_lossy();
         // An empty variable is ignored, since a template leaves one when its own variable wasn't
         // set.
         if let Some(name) = variable.strip_prefix(VARIABLE_PREFIX).filter(|_| !value.is_empty()) {

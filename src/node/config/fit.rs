@@ -229,7 +229,8 @@ mod tests {
 
     #[test]
     fn a_directory_keeps_its_shards_whatever_the_limits_become() {
-        let (two, all) = (NonZero::new(2), CpuPlacement::Pinned(Vec::from_iter(0..8)));
+        let two = NonZero::new(2);
+        let all = CpuPlacement::Pinned(Vec::from_iter(0..8));
         let old = config("", Some(200), Some(1.0)).with_shards(None);
         assert_eq!((old.shards, &old.cpus), (8, &all));
         for cpus in [None, Some(1.0), Some(4.0)] {
@@ -259,7 +260,8 @@ mod tests {
         assert_eq!(small.memory.consumer_groups, 50 << 20);
         assert_eq!(small.memory.fetch_session_partitions, 32_768);
         assert!(small.memory.uncommitted <= small.memory.peer_queue);
-        let (large, usual) = (fitted(8192).0, config("", None, None));
+        let large = fitted(8192).0;
+        let usual = config("", None, None);
         assert_eq!(large.memory, usual.memory);
         assert_eq!(large.journal_cache_bytes, usual.journal_cache_bytes);
         assert_eq!(large.settling.compaction_keys, usual.settling.compaction_keys);

@@ -100,8 +100,8 @@ pub fn listeners(
     let mut listeners = Vec::new();
     for (name, address) in &typed {
         let protocol = protocol_of(name, &protocols)?;
-        let (listen, advertise) =
-            (format!("{LISTENERS} {name}://"), format!("{ADVERTISED} {name}://"));
+        let listen = format!("{LISTENERS} {name}://");
+        let advertise = format!("{ADVERTISED} {name}://");
         let typed = Typed { listen: &listen, advertise: &advertise };
         // Kafka listens on every address if there is none before the port.
         let address = match address.strip_prefix(':') {

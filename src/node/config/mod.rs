@@ -291,7 +291,8 @@ impl Config {
 
     /// Refuses `--cluster-level` for a new data directory if this release serves no such level.
     pub(crate) fn check_new_level(&self) -> Result<(), ConfigError> {
-        let (level, floor) = (self.level_of_new_dir(), FeatureLevel::FLOOR);
+        let level = self.level_of_new_dir();
+        let floor = FeatureLevel::FLOOR;
         if level >= floor {
             return Ok(());
         }
@@ -334,7 +335,8 @@ fn segment_bytes(size: Option<ByteSize>) -> Result<Option<u64>, ConfigError> {
 }
 
 fn journal_cache_bytes(size: Option<ByteSize>) -> Result<usize, ConfigError> {
-    let (default, max) = (JOURNAL_CACHE_BYTES_DEFAULT as u64, u64::from(u32::MAX) * 16);
+    let default = JOURNAL_CACHE_BYTES_DEFAULT as u64;
+    let max = u64::from(u32::MAX) * 16;
     let bytes = size.map(|size| size.0);
     Ok(within("--journal-cache", bytes, default, JOURNAL_CACHE_BYTES_MIN, max)? as usize)
 }

@@ -94,7 +94,8 @@ mod tests {
     fn the_login_of_a_registry_is_kept_apart_from_its_url() {
         let registry = |url| page(&format!("page-schema-registry = '{url}'"), "");
         let hosted = registry("https://key:a/b+@c@schemas.example/api/").unwrap().unwrap();
-        let (url, login) = ("https://schemas.example/api".into(), Some(Secret::new("key:a/b+@c")));
+        let url = "https://schemas.example/api".into();
+        let login = Some(Secret::new("key:a/b+@c"));
         assert_eq!(hosted.registry, Some(SchemaRegistry { url, login, is_loopback: false }));
         assert!(registry("http://[::1]:8081").unwrap().unwrap().registry.unwrap().is_loopback);
         for wrong in ["a:8081", "ftp://key:hunter2@a", "http://", "http://a,http://b"] {

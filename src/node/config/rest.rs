@@ -79,7 +79,8 @@ impl RestConfig {
                 (raw.registry_certificate.clone(), raw.registry_key.clone()),
             ),
         };
-        let (flag, usual_port) = (format!("--{}", api.name()), api.usual_port());
+        let flag = format!("--{}", api.name());
+        let usual_port = api.usual_port();
         let mut hosts = web::hosts(&format!("{flag}-hosts"), hosts.as_deref())?;
         let address = match typed {
             _ if is_off == Some(true) => return Ok(None),
@@ -123,7 +124,8 @@ impl RestConfig {
             RestApi::Records => "records",
             RestApi::Registry => "schemas",
         };
-        let (address, all) = (self.address, &security.listeners);
+        let address = self.address;
+        let all = &security.listeners;
         let takes_login = |listener: &ListenerSecurity| {
             listener.protocol.has_sasl() && !listener.needs_certificate()
         };

@@ -50,7 +50,8 @@ pub(super) fn bucket(raw: &RawConfig) -> Result<Option<Address>, ConfigError> {
 impl Settling {
     pub(super) fn new(raw: &RawConfig) -> Result<Settling, ConfigError> {
         let default = ByteSize((COMPACTION_KEYS_DEFAULT * COMPACTION_KEY_BYTES) as u64);
-        let (min, max) = (COMPACTION_MEMORY_MIN, COMPACTION_MEMORY_MAX);
+        let min = COMPACTION_MEMORY_MIN;
+        let max = COMPACTION_MEMORY_MAX;
         let memory = within("--compaction-memory", raw.compaction_memory, default, min, max)?;
         Ok(Settling {
             journal_bytes: raw.journal_bytes.map_or(JOURNAL_BYTES_DEFAULT, |size| size.0),

@@ -19,7 +19,8 @@ pub fn read(path: &Path) -> Result<String, String> {
 /// The message for a mistake at this place of a file's text. If the line or the quoted value has a
 /// character that only looks like a space, the message names it, since nobody sees it.
 pub fn mistake(path: &Path, text: &str, at: usize, why: &str) -> String {
-    let (file, line) = (path.display(), line_at(text, at));
+    let file = path.display();
+    let line = line_at(text, at);
     let typed = text.lines().nth(line - 1).unwrap_or_default();
     let without_comment = typed.split('#').next().unwrap_or_default();
     match odd_space_in(without_comment).or_else(|| odd_space_in(why)) {

@@ -71,7 +71,8 @@ mod tests {
     #[test]
     fn only_the_named_timings_change_and_a_mistake_is_refused() {
         assert_eq!(Timings::parse("").unwrap(), Timings::DEFAULT);
-        let (retention, unread) = (Duration::from_millis(5), Duration::from_secs(2));
+        let retention = Duration::from_millis(5);
+        let unread = Duration::from_secs(2);
         let wanted = Timings { retention, unread, ..Timings::DEFAULT };
         assert_eq!(Timings::parse("retention=5,unread=2000").unwrap(), wanted);
         for wrong in ["retention", "retention=0", "retention=1s", "other=1"] {

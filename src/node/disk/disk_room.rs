@@ -218,8 +218,8 @@ pub(crate) fn make_for_dense(
 /// Whether the file of a removed segment may be reused as a new segment. If settling
 /// has used up its reserve of disk space, the file must stay to replace that reserve.
 pub(crate) fn may_reuse(data_dir: &Path, ring: Ring) -> bool {
-    let (room, segment_bytes) =
-        (FreeSpace::of(data_dir, &groups(data_dir), ring), ring.segment_bytes);
+    let room = FreeSpace::of(data_dir, &groups(data_dir), ring);
+    let segment_bytes = ring.segment_bytes;
     room.free / 2 >= segment_bytes
         || room.reserve == 0
         || room.with_recycled() >= segment_bytes + room.reserve + room.checkpoint
@@ -411,7 +411,8 @@ mod tests {
     #[test]
     fn only_a_file_that_frees_space_gets_the_reserve_and_recycled_segments_count_as_room() {
         let dir = new_dir(1);
-        let (group, large) = (RaftGroupId(0), free_bytes(&dir) / 3 * 2);
+        let group = RaftGroupId(0);
+        let large = free_bytes(&dir) / 3 * 2;
         fs::write(segment_path(&dir, group, SegmentId(1)), []).unwrap();
         let dense = File::create(dense_path(&dir, group, DenseId(1))).unwrap();
         assert!(check(&dir, group, large).is_ok(), "a small disk needs no reserve");

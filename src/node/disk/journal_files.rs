@@ -207,7 +207,8 @@ mod tests {
     fn few_dense_files_stay_open_and_none_that_was_forgotten_while_it_was_opened() {
         let test = || async {
             let dir = TempDir::default();
-            let (group, files) = (RaftGroupId(1), JournalFiles::new(&dir, Durability::Dsync));
+            let group = RaftGroupId(1);
+            let files = JournalFiles::new(&dir, Durability::Dsync);
             let is_open = |key| files.slots.borrow().contains_key(&key);
             fs::create_dir_all(group_dir(&dir, group)).unwrap();
             fs::write(group_dir(&dir, group).join("vote"), []).unwrap();
@@ -230,7 +231,8 @@ mod tests {
     fn a_segment_that_a_late_read_has_opened_is_closed_and_one_that_is_written_stays_open() {
         let test = || async {
             let dir = TempDir::default();
-            let (group, files) = (RaftGroupId(1), JournalFiles::new(&dir, Durability::Dsync));
+            let group = RaftGroupId(1);
+            let files = JournalFiles::new(&dir, Durability::Dsync);
             fs::create_dir_all(group_dir(&dir, group)).unwrap();
             let keys = [0, 1, 2].map(SegmentId).map(|segment| {
                 fs::write(segment_path(&dir, group, segment), []).unwrap();

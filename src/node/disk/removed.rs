@@ -157,7 +157,8 @@ mod tests {
     fn a_file_shrinks_piece_by_piece_unless_it_has_a_reader_or_another_name() {
         for other in ["nobody", "reader", "hard link", "symbolic link"] {
             let (dir, paths) = with_files(1);
-            let (path, link) = (&paths[0], dir.join("link"));
+            let path = &paths[0];
+            let link = dir.join("link");
             let reader = (other == "reader").then(|| File::open(path).unwrap());
             if other.ends_with("link") {
                 fs::hard_link(path, &link).unwrap();

@@ -477,7 +477,8 @@ mod tests {
     #[test]
     fn an_in_progress_file_takes_the_place_of_a_checkpoint_unless_that_has_another_name() {
         let dir = new_dir();
-        let (path, link) = (dir.join("checkpoint"), dir.join("backup"));
+        let path = dir.join("checkpoint");
+        let link = dir.join("backup");
         let in_progress_file = hutong_core::shard::log::in_progress::in_progress_file(GROUP, None);
         fs::write(&path, [7; 9000]).unwrap();
         fs::hard_link(&path, &link).unwrap();
@@ -521,7 +522,8 @@ mod tests {
     #[test]
     fn zeros_go_into_the_new_part_only_and_a_small_segment_is_not_recycled() {
         let dir = new_dir();
-        let (path, third) = (segment_path(&dir, GROUP, SegmentId(0)), BYTES / 3);
+        let path = segment_path(&dir, GROUP, SegmentId(0));
+        let third = BYTES / 3;
         grow_segment(&path, BYTES, &(0..third), b"header", Some(&mut calm())).unwrap();
         let file = File::options().write(true).open(&path).unwrap();
         file.write_all_at(b"keptgone", third - 4).unwrap();

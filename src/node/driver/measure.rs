@@ -29,7 +29,8 @@ fn client(address: SocketAddr, window: usize, run: Duration) -> (usize, Vec<Dura
     let one = with_length(&[7; 166]);
     let burst = one.repeat(window);
     let mut got = vec![0; 1 << 20];
-    let (mut count, mut trips) = (0, Vec::new());
+    let mut count = 0;
+    let mut trips = Vec::new();
     let began = Instant::now();
     stream.write_all(&burst).unwrap();
     let mut sent_at = Instant::now();

@@ -107,7 +107,8 @@ impl EchoCore {
                 self.outputs.push_back(Output::WriteVote { group: GROUP, at: 4096, buffer });
             }
             b"!again" => {
-                let (group, segment) = (GROUP, self.segment);
+                let group = GROUP;
+                let segment = self.segment;
                 self.outputs.push_back(Output::RemoveSegment { group, segment });
                 self.segment = SegmentId(segment.0 + 1);
                 self.at = 4096;

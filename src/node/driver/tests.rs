@@ -66,7 +66,8 @@ impl EchoShard {
         let (mail, receiver) = channel::unbounded();
         let (sender, milestones) = flume::unbounded();
         let (told_address, address) = flume::bounded(1);
-        let (mailbox, at) = (mail.clone(), dir.to_path_buf());
+        let mailbox = mail.clone();
+        let at = dir.to_path_buf();
         start_executor("echo", Some(0), move || async move {
             let dir = open_dir(&config(&at)).unwrap();
             let mut bound_sockets = bind_all(&["127.0.0.1:0".parse().unwrap()], 1).unwrap();
@@ -82,7 +83,8 @@ impl EchoShard {
             );
             io.timings.set(timings);
             spawn_local(receive_mail(io.clone(), receiver)).detach();
-            let (listener_io, mut sockets) = (io.clone(), bound_sockets.sockets.pop());
+            let listener_io = io.clone();
+            let mut sockets = bound_sockets.sockets.pop();
             drive(io.clone(), EchoCore::new(SEGMENT_BYTES), |milestone| {
                 if matches!(milestone, Milestone::Ready) {
                     accept_clients(&listener_io, ListenerId::default(), sockets.take().unwrap());
@@ -250,7 +252,8 @@ fn bad_lengths_and_too_many_clients_are_turned_away() {
         assert!(is_closed(&mut stream));
         drop(stream);
     }
-    let (one, two) = (shard.connect_when_there_is_room(), shard.connect_when_there_is_room());
+    let one = shard.connect_when_there_is_room();
+    let two = shard.connect_when_there_is_room();
     let mut three = shard.connect();
     assert!(is_closed(&mut three), "the third is turned away");
     drop(one);
@@ -262,7 +265,8 @@ fn bad_lengths_and_too_many_clients_are_turned_away() {
 #[test]
 fn silence_in_the_middle_of_a_frame_ends_a_connection() {
     let shard = EchoShard::with_timings(Durability::Dsync, 10, "half-frame=500");
-    let (whole, mut half) = (shard.connect(), shard.connect());
+    let whole = shard.connect();
+    let mut half = shard.connect();
     half.write_all(&with_length(b"half of this")[..7]).unwrap();
     assert!(is_closed(&mut half), "closed for its silence");
     echo(whole, vec![10]);
@@ -272,7 +276,9 @@ fn silence_in_the_middle_of_a_frame_ends_a_connection() {
 #[test]
 fn unread_answers_end_a_connection() {
     let shard = EchoShard::with_timings(Durability::Dsync, 10, "unread=2000");
-    let (whole, mut deaf, began) = (shard.connect(), shard.connect(), Instant::now());
+    let whole = shard.connect();
+    let mut deaf = shard.connect();
+    let began = Instant::now();
     // These 24 MiB are more than the sockets on both sides buffer for a client that doesn't read.
     let _ = deaf.write_all(&with_length(&vec![b'x'; 1 << 20]).repeat(24));
     while deaf.write_all(&with_length(b"more")).is_ok() {

@@ -47,7 +47,8 @@ pub(super) struct HttpClient {
 impl HttpClient {
     pub fn new(route: ConnectionEnds, timeout: Duration, room: Rc<Cell<usize>>) -> HttpClient {
         let connected = Instant::now();
-        let (deadline, is_at_work) = (Cell::new(connected + timeout), Cell::new(false));
+        let deadline = Cell::new(connected + timeout);
+        let is_at_work = Cell::new(false);
         HttpClient { route, connected, timeout, deadline, is_at_work, room }
     }
 

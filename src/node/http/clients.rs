@@ -29,7 +29,8 @@ struct SiteConnections {
 
 /// Serves the clients of a port for ever.
 pub(super) async fn accept<S: Site>(listener: TcpListener, site: S) {
-    let (site, clients) = (Rc::new(site), Rc::new(SiteConnections::default()));
+    let site = Rc::new(site);
+    let clients = Rc::new(SiteConnections::default());
     let room = Rc::new(Cell::new(site.bodies_bytes_max()));
     spawn_local(tidy(site.clone(), clients.clone()));
     loop {

@@ -44,7 +44,8 @@ async fn converse<S: Site>(site: &S, socket: TcpStream, client: &Rc<HttpClient>)
     let service = service_fn(move |request: hyper::Request<Incoming>| async move {
         client.renew();
         let (head, body) = request.into_parts();
-        let (request, call) = (Request::new(head, client.route), Call::new(body, client.clone()));
+        let request = Request::new(head, client.route);
+        let call = Call::new(body, client.clone());
         let response = match lacks_tls {
             true => Response::error(400, "this port has TLS: write https://\n"),
             false => site.answer(request, call).await,
@@ -68,6 +69,7 @@ async fn converse<S: Site>(site: &S, socket: TcpStream, client: &Rc<HttpClient>)
 
 async fn linger(mut stream: HttpStream) {
     let _ = stream.shutdown().await;
-    let (mut socket, mut ignored) = (stream.into_socket(), vec![0; HTTP_REQUEST_BYTES_MAX]);
+    let mut socket = stream.into_socket();
+    let mut ignored = vec![0; HTTP_REQUEST_BYTES_MAX];
     while matches!(socket.read(&mut ignored).await, Ok(1..)) {}
 }

@@ -60,7 +60,8 @@ impl Jobs {
         if let Some(call) = call {
             call.begin_work();
         }
-        let (priority, (tell, told)) = (self.priority, oneshot::channel());
+        let priority = self.priority;
+        let (tell, told) = oneshot::channel();
         let thread = std::thread::Builder::new().name("http-job".to_owned());
         let started = thread.stack_size(STACK_BYTES).spawn(move || {
             if priority == Priority::Low {

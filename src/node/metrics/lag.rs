@@ -151,7 +151,8 @@ fn ends_elsewhere(
 ) -> Vec<(PartitionKey, PartitionEnds)> {
     let (tell, told) = flume::unbounded();
     for ((host, port), groups) in leaders {
-        let (dialer, tell) = (dialer.clone(), tell.clone());
+        let dialer = dialer.clone();
+        let tell = tell.clone();
         let ask = move || {
             if let Err(error) = ask_node(&dialer, &host, port, &groups, &tell) {
                 tracing::debug!("can't say how far consumer groups are behind: {error:#}");
@@ -196,7 +197,8 @@ impl ConsumerGroups {
             all.flat_map(|(topics, groups)| groups.iter().map(move |group| (topics, group)))
         };
         let lag = |key: &PartitionKey, committed: Option<i64>| {
-            let (ends, committed) = (ends.get(key)?, committed.unwrap_or(0));
+            let ends = ends.get(key)?;
+            let committed = committed.unwrap_or(0);
             // Deleted records don't count, since nobody can read them.
             let behind = ends.high_watermark.saturating_sub(committed.max(ends.log_start));
             Some(u64::try_from(behind).unwrap_or(0))

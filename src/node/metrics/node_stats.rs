@@ -106,7 +106,8 @@ impl StatsCollector {
 }
 
 fn of_this_node(facts: &NodeFacts) -> Result<NodeStats> {
-    let (at, mut stats) = (Instant::now(), ShardStats::ZERO);
+    let at = Instant::now();
+    let mut stats = ShardStats::ZERO;
     let asked: Vec<_> = facts.shards.iter().map(|shard| ask(shard, ShardQuestion::Stats)).collect();
     for (shard, answer) in asked.into_iter().enumerate() {
         let answer = answer.and_then(|receiver| receiver.recv_deadline(at + TIMEOUT).ok());
@@ -130,7 +131,8 @@ fn of_node(
         let shard = NodeConnection::open_by(dialer, &node.host, port, "", TIMEOUT)?;
         shards.push(shard);
     }
-    let (at, mut stats) = (Instant::now(), ShardStats::ZERO);
+    let at = Instant::now();
+    let mut stats = ShardStats::ZERO;
     for shard in shards.iter_mut() {
         let answer = shard.admin_call(AdminCall::Stats).ok();
         let answer = answer.with_context(|| format!("{} doesn't answer", shard.address()))?;

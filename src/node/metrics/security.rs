@@ -25,7 +25,8 @@ pub(super) fn of_node(page: &mut Page, security: &NodeSecurity) {
 }
 
 pub(super) fn of_shard(page: &mut Page, shard: &str, report: &ShardReport) {
-    let (access, counters) = (&report.core.access, &report.counters);
+    let access = &report.core.access;
+    let counters = &report.counters;
     page.number(families::LOGINS, [shard, "ok"], access.logins);
     page.number(families::LOGINS, [shard, "failed"], access.logins_failed);
     page.number(families::LOGINS_REPEATED, [shard], access.logins_repeated);

@@ -9,8 +9,10 @@ use hutong_core::shard::report::readiness::{Readiness, Uncounted};
 use hutong_protocol::model::ids::RaftGroupId;
 
 fn asked(shards: Vec<Mailbox>) -> Arc<MetricsSource> {
-    let (data_dir, security) = (std::env::temp_dir(), NodeSecurity::default());
-    let (disk, schemas) = (Arc::default(), Schemas::new(shards.clone()));
+    let data_dir = std::env::temp_dir();
+    let security = NodeSecurity::default();
+    let disk = Arc::default();
+    let schemas = Schemas::new(shards.clone());
     let facts = NodeFacts { node: 7, data_dir, shards, security, disk, bucket: None, schemas };
     let scraped = Scraped {
         consumers: LastSeen::default(),

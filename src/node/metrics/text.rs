@@ -64,7 +64,8 @@ const SIZE_BOUNDS: [(u64, &str); 14] = [
 pub fn render(page: &Page) -> String {
     let mut text = String::with_capacity(64 << 10);
     for family in FAMILIES {
-        let (name, kind) = (family.name, family.kind.name());
+        let name = family.name;
+        let kind = family.kind.name();
         let _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} {kind}", escape_help(family.help));
         for sample in page.of(family) {
             match &sample.value {
@@ -89,9 +90,11 @@ fn histogram(
     unit: f64,
 ) {
     let mut counts = vec![0; bounds.len()];
-    let (mut total, mut sum) = (0, 0.0);
+    let mut total = 0;
+    let mut sum = 0.0;
     for step in values.iter_recorded() {
-        let (value, count) = (step.value_iterated_to(), step.count_at_value());
+        let value = step.value_iterated_to();
+        let count = step.count_at_value();
         let lowest = values.lowest_equivalent(value);
         let bucket = bounds.partition_point(|(bound, _)| *bound < lowest);
         if let Some(bucket) = counts.get_mut(bucket) {

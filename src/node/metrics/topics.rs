@@ -67,7 +67,8 @@ impl TopicSizes {
 fn sizes(shards: &[AnsweringShard<'_>]) -> Option<TopicSizes> {
     let by = Instant::now() + TIMEOUT;
     let mut all: BTreeMap<String, TopicSize> = BTreeMap::new();
-    let (mut trash_topics, mut trash_bytes) = (0, 0);
+    let mut trash_topics = 0;
+    let mut trash_bytes = 0;
     for &shard in shards {
         let mut from = Some(TopicsFrom::START);
         while let Some(place) = from {

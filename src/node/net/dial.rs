@@ -75,7 +75,8 @@ async fn open(io: &ShardIo, host: &str, port: u16) -> io::Result<Transport> {
 }
 
 async fn shake_hands(stream: &mut Stream, mut negotiation: Negotiation) -> io::Result<Session> {
-    let (mut wire, mut read) = (vec![0; HANDSHAKE_READ_BYTES], 0);
+    let mut wire = vec![0; HANDSHAKE_READ_BYTES];
+    let mut read = 0;
     loop {
         let mut reply = Vec::new();
         let result = negotiation.step(&wire[..read], &mut reply);

@@ -204,7 +204,8 @@ impl LargeFrame {
     /// The frame whose first bytes lie at `begun` in `scratch`. If they are all that was read, and
     /// the frame needs a buffer of just that size, it takes `scratch` and nothing is copied.
     fn begun_in(scratch: &mut ReadBuffer, begun: Range<usize>, total: usize) -> LargeFrame {
-        let (mut buffer, have) = (ReadBuffer::take(total), begun.len());
+        let mut buffer = ReadBuffer::take(total);
+        let have = begun.len();
         if begun.start == 0 && buffer.as_ref().len() == scratch.as_ref().len() {
             std::mem::swap(&mut buffer, scratch);
         } else {
@@ -378,7 +379,9 @@ mod tests {
     fn feed(bytes: &[u8], mut sizes: impl Iterator<Item = usize>, is_free: bool) -> Vec<u8> {
         let budget = FrameBudget::new(LARGE_FRAMES_BYTES_MAX);
         let mut scratch = ReadBuffer::take(READ_BYTES + CARRIED_FRAME_BYTES_MAX);
-        let (mut partial, mut out, mut at) = (Partial::default(), Vec::new(), 0);
+        let mut partial = Partial::default();
+        let mut out = Vec::new();
+        let mut at = 0;
         while at < bytes.len() {
             let space = partial.space(&mut scratch, false);
             let n = sizes.next().unwrap_or(1 << 20).max(1).min(space.len()).min(bytes.len() - at);
@@ -418,7 +421,8 @@ mod tests {
     fn a_large_frame_that_was_only_announced_is_paid_for_as_a_small_one() {
         let budget = FrameBudget::new(LARGE_FRAMES_BYTES_MAX);
         let mut scratch = ReadBuffer::take(READ_BYTES + CARRIED_FRAME_BYTES_MAX);
-        let (mut partial, large) = (Partial::default(), frame(1 << 20, 1));
+        let mut partial = Partial::default();
+        let large = frame(1 << 20, 1);
         let mut read = |partial: &mut Partial, from: usize, to: usize| {
             let space = partial.space(&mut scratch, false);
             space[..to - from].copy_from_slice(&large[from..to]);
@@ -433,8 +437,10 @@ mod tests {
 
     #[test]
     fn a_large_frame_stays_in_the_buffer_of_its_first_read_if_memory_is_free() {
-        let (budget, large) = (FrameBudget::new(LARGE_FRAMES_BYTES_MAX), frame(200 << 10, 1));
-        let (mut partial, mut scratch) = (Partial::default(), ReadBuffer::take(READ_BYTES));
+        let budget = FrameBudget::new(LARGE_FRAMES_BYTES_MAX);
+        let large = frame(200 << 10, 1);
+        let mut partial = Partial::default();
+        let mut scratch = ReadBuffer::take(READ_BYTES);
         let first_buffer = scratch.as_ref().as_ptr();
         let mut read = |bytes: &[u8]| {
             partial.space(&mut scratch, false)[..bytes.len()].copy_from_slice(bytes);
@@ -448,7 +454,8 @@ mod tests {
 
     #[test]
     fn a_unauthenticated_may_send_empty_frames_but_no_large_ones() {
-        let (mut partial, mut scratch) = (Partial::default(), ReadBuffer::take(READ_BYTES));
+        let mut partial = Partial::default();
+        let mut scratch = ReadBuffer::take(READ_BYTES);
         let mut read = |bytes: &[u8]| {
             partial.space(&mut scratch, true)[..bytes.len()].copy_from_slice(bytes);
             partial.take_from_unauthenticated(&scratch, bytes.len()).map(|cut| cut.frames)

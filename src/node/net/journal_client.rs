@@ -57,7 +57,8 @@ impl JournalClient {
         cluster_id: &str,
     ) -> Result<JournalClient> {
         let connection = NodeConnection::open_by(dialer, host, port, cluster_id, TIMEOUT)?;
-        let (address, hello) = (connection.address().to_owned(), connection.hello.clone());
+        let address = connection.address().to_owned();
+        let hello = connection.hello.clone();
         let shard = hello.shard;
         let first = port.checked_sub(shard.0).with_context(|| {
             format!("{address} says that it is shard {shard}, which can't be on that port")
@@ -169,7 +170,8 @@ impl JournalClient {
     fn connection(&mut self, group: RaftGroupId) -> Result<&mut NodeConnection> {
         let shard = shard_of_group(group, self.hello.shards);
         if !self.connections.contains_key(&shard) {
-            let (port, cluster_id) = (self.port + shard.0, &self.hello.cluster_id);
+            let port = self.port + shard.0;
+            let cluster_id = &self.hello.cluster_id;
             let connection =
                 NodeConnection::open_by(&self.dialer, &self.host, port, cluster_id, TIMEOUT)?;
             self.connections.insert(shard, connection);

@@ -271,7 +271,8 @@ pub(super) async fn hold_back(io: &ShardIo, listener: ListenerId) {
 
 /// Begins a connection. `first` are the bytes of its handshake that were read already.
 pub(super) fn take_client(io: &Rc<ShardIo>, listener: ListenerId, stream: Stream, first: Vec<u8>) {
-    let (descriptor, clients) = (stream.socket().as_raw_fd(), io.clients() + 1);
+    let descriptor = stream.socket().as_raw_fd();
+    let clients = io.clients() + 1;
     if let Some(lack) = io.lacks(descriptor, clients, ON_TRIAL_MAX) {
         return io.turned_away(lack);
     }

@@ -75,7 +75,8 @@ impl NodeConnection {
         let address = format!("{host}:{port}");
         let stream = dialer.dial(host, port, timeout)?;
         stream.socket().set_write_timeout(Some(timeout))?;
-        let (outstanding, hello) = (Outstanding::new(1), own.clone());
+        let outstanding = Outstanding::new(1);
+        let hello = own.clone();
         let mut connection = NodeConnection { address, stream, timeout, outstanding, hello };
         let answer = match connection.ask(&Request::Hello(own)) {
             Err(error) if is_tls_mistake(&error) => return Err(error),
@@ -98,7 +99,8 @@ impl NodeConnection {
     /// # Errors
     /// A message that names the address, if no valid answer arrives in time.
     pub fn admin_call(&mut self, call: AdminCall) -> Result<std::result::Result<Vec<u8>, String>> {
-        let (address, question) = (self.address.clone(), Request::AdminCall(call));
+        let address = self.address.clone();
+        let question = Request::AdminCall(call);
         let answer = self.ask(&question).map_err(|error| match is_timeout(&error) {
             true => anyhow!(
                 "{address} didn't answer in time. What was asked for may be done all the same: \
@@ -118,7 +120,8 @@ impl NodeConnection {
     pub fn ask(&mut self, request: &Request<'_>) -> Result<Vec<u8>> {
         let address = &self.address;
         let serial = self.outstanding.ask(()).context("one question at a time")?;
-        let (mut payload, mut frame) = (Vec::new(), Vec::new());
+        let mut payload = Vec::new();
+        let mut frame = Vec::new();
         request.encode(&mut payload);
         duplex::put(&mut frame, FrameKind::Request, serial, &payload);
         let lost = || format!("lost the connection to {address}");
@@ -178,7 +181,8 @@ mod tests {
                 socket.write_all(&[0])
             })
         });
-        let (dialer, timeout) = (Dialer::default(), Duration::from_millis(500));
+        let dialer = Dialer::default();
+        let timeout = Duration::from_millis(500);
         let error = NodeConnection::open_by(&dialer, "127.0.0.1", port, "", timeout).err().unwrap();
         assert!(is_timeout(&error), "{error:#}");
         assert!(node.join().unwrap().is_err(), "the whole answer was awaited");

@@ -85,9 +85,12 @@ impl SharedPort {
     ) {
         let strangers = Rc::<RefCell<Strangers>>::default();
         for socket in sockets {
-            let (names, strangers) = (self.names.clone(), strangers.clone());
+            let names = self.names.clone();
+            let strangers = strangers.clone();
             let take = move |io: &Rc<ShardIo>, client| {
-                let (io, names, strangers) = (io.clone(), names.clone(), strangers.clone());
+                let io = io.clone();
+                let names = names.clone();
+                let strangers = strangers.clone();
                 spawn_local(async move { names.admit(&io, listener, client, &strangers).await })
                     .detach();
             };
@@ -123,7 +126,8 @@ impl Names {
         }
         let Ok(peer) = client.socket().peer_addr() else { return };
         let address = peer.ip().to_canonical();
-        let (id, (alive, dropped)) = (io.next_connection(), flume::bounded(0));
+        let id = io.next_connection();
+        let (alive, dropped) = flume::bounded(0);
         let must_go = strangers.borrow_mut().counted.add(address, id);
         strangers.borrow_mut().alive.insert(id, alive);
         if let Some(other) = must_go {

@@ -40,7 +40,8 @@ impl Unauthenticated {
         }
         let most =
             self.by_origin.iter().max_by_key(|(_, ids)| (ids.len(), Reverse(ids.first())))?;
-        let (address, oldest) = (*most.0, *most.1.first()?);
+        let address = *most.0;
+        let oldest = *most.1.first()?;
         self.remove(address, oldest);
         Some(oldest)
     }
@@ -94,9 +95,10 @@ mod tests {
 
     #[test]
     fn only_a_crowd_that_makes_progress_keeps_others_waiting() {
-        let (mut unauthenticated, address) =
-            (Unauthenticated::default(), IpAddr::from([192, 0, 2, 1]));
-        let (now, newest) = (Time(0), UNAUTHENTICATED_MAX as u64);
+        let mut unauthenticated = Unauthenticated::default();
+        let address = IpAddr::from([192, 0, 2, 1]);
+        let now = Time(0);
+        let newest = UNAUTHENTICATED_MAX as u64;
         for id in 1..=newest {
             unauthenticated.add(address, ConnectionId(id));
         }

@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn two_threads_wake_each_other_until_one_is_gone() {
-        let ((ask, mut asked), (tell, mut told)) = (blocking().unwrap(), blocking().unwrap());
+        let (ask, mut asked) = blocking().unwrap();
+        let (tell, mut told) = blocking().unwrap();
         let echo = std::thread::spawn(move || {
             while let Ok(number) = asked.wait(None) {
                 tell.unbounded_send(number).unwrap();

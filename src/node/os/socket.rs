@@ -129,7 +129,8 @@ impl Stream {
 
     /// The next byte, which stays in the socket. The end of the stream is an error.
     pub(crate) fn poll_peek(&mut self, context: &mut Context<'_>) -> Poll<io::Result<u8>> {
-        let (socket, mut byte) = (&self.socket, [0]);
+        let socket = &self.socket;
+        let mut byte = [0];
         let read = ready!(self.reading.poll(context, socket, POLLIN, || {
             recv(socket.as_raw_fd(), &mut byte, MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_PEEK)
         }))?;

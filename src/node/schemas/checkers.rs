@@ -72,8 +72,8 @@ enum CheckAttempt {
 impl Schemas {
     /// Begins a check, and the threads if it is the first. It must be called on a shard's thread.
     pub(super) fn check(&self, batches: Vec<UncheckedBatch>, asker: VerdictReceiver) {
-        let (checkers, job) =
-            (&self.0.checkers, CheckJob { batches, asker, step: CheckAttempt::First });
+        let checkers = &self.0.checkers;
+        let job = CheckJob { batches, asker, step: CheckAttempt::First };
         checkers.waiting.fetch_add(1, Ordering::Relaxed);
         if self.spawn_follower() && self.spawn_checkers() {
             return checkers.jobs.push(job);

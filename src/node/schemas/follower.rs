@@ -39,7 +39,8 @@ impl Schemas {
 }
 
 fn follow(schemas: Schemas) {
-    let (queue, mut has_failed) = (&schemas.0.waiters.receiver, false);
+    let queue = &schemas.0.waiters.receiver;
+    let mut has_failed = false;
     let mut waiters = Vec::new();
     loop {
         // Those who come later need a later read index check.
@@ -68,7 +69,8 @@ fn follow(schemas: Schemas) {
 
 /// Reads up to an end that a read index check has confirmed.
 fn catch_up(schemas: &Schemas) -> Result<(), SchemaLogFailure> {
-    let (link, view) = (&schemas.0.link, schemas.view());
+    let link = &schemas.0.link;
+    let view = schemas.view();
     let mut until = Instant::now() + TIMEOUT;
     let known = view.lineage.map(|lineage| lineage.0);
     let mut found = if known.is_some() { known } else { link.find(false, until)? };

@@ -100,7 +100,8 @@ impl<'a> Judge<'a> {
         else {
             return Ok(());
         };
-        let (header, subject) = (field.part.header().as_bytes(), &field.check.subject);
+        let header = field.part.header().as_bytes();
+        let subject = &field.check.subject;
         let header = record.headers.filter(|(name, _)| *name == header).last();
         let Some((name, content)) = wire::split(header.and_then(|(_, value)| value), bytes) else {
             return Err(CheckFault::Bad(format!(

@@ -68,7 +68,8 @@ fn append_batch(
     end: i64,
     batch: &Bytes,
 ) -> Result<Appended, SchemaLogFailure> {
-    let (id, until) = (topic.id, Instant::now() + TIMEOUT);
+    let id = topic.id;
+    let until = Instant::now() + TIMEOUT;
     let mut is_in_doubt = false;
     loop {
         let request = LogRequest::Append { topic: id, end, batch: batch.clone() };

@@ -231,7 +231,8 @@ fn ring_of(config: &Config, dir: &DataDir) -> Ring {
 
 /// Logs how much of the disk the journals take.
 fn tell_of_journals(ring: Ring, journals: usize) {
-    let (sizes, segment) = (ring.sizes(journals), ring.segment_bytes);
+    let sizes = ring.sizes(journals);
+    let segment = ring.segment_bytes;
     let mib = |bytes: u64| ByteSize(bytes >> 20 << 20);
     let least = journals as u64 * segment;
     match sizes.ahead_max {
@@ -265,7 +266,8 @@ fn bind_listeners(config: &Config) -> Result<Vec<BoundSockets>> {
         let others: Vec<String> =
             bound_sockets.addresses.iter().map(SocketAddr::to_string).collect();
         if listener.protocol != Protocol::Plaintext {
-            let (name, protocol) = (&listener.name, listener.protocol.name());
+            let name = &listener.name;
+            let protocol = listener.protocol.name();
             tracing::info!("listener {name} at {} with {protocol}", others.join(", "));
         } else if number > 0 {
             tracing::info!("listener {} at {}", listener.name, others.join(", "));
@@ -279,7 +281,9 @@ fn bind_listeners(config: &Config) -> Result<Vec<BoundSockets>> {
 
 /// Binds the port of a REST API. Tests run many nodes with `--dev`, so that port may fail.
 fn bind_rest(rest: &RestConfig) -> Result<Option<TcpListener>> {
-    let (address, name, what) = (rest.address, rest.api.name(), rest.api.words());
+    let address = rest.address;
+    let name = rest.api.name();
+    let what = rest.api.words();
     let cure = format!("Choose another address with --{name}");
     // The standard library lets only 128 connections wait, and a burst of callers has more.
     let widen = |port: TcpListener| Ok(listen(&port, Backlog::MAXCONN).map(|()| port)?);

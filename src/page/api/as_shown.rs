@@ -24,7 +24,8 @@ pub fn as_text(field: &[u8]) -> String {
 pub fn as_json(text: &str) -> Option<String> {
     let text = Some(text.trim()).filter(|text| text.starts_with(['{', '[']))?;
     let mut line = String::with_capacity(text.len());
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     for (at, letter) in text.char_indices() {
         let is_empty_at =
             |at: usize| matches!(text.as_bytes().get(at..at + 2), Some(b"{}" | b"[]"));

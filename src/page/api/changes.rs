@@ -249,7 +249,8 @@ fn entry(form: &Form) -> Result<OutgoingRecord<()>> {
 }
 
 fn send_record(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (mut entry, producer) = (entry(form)?, kept_producer(form)?);
+    let mut entry = entry(form)?;
+    let producer = kept_producer(form)?;
     // The topic must exist, because the producer would otherwise create it.
     let count = visitor.topic(form)?.partitions.len().max(1) as i32;
     if let Some(partition) = entry.partition.filter(|chosen| !(0..count).contains(chosen)) {
@@ -365,7 +366,8 @@ const APPLIED_MAX: usize = 1000;
 
 /// Sets the `offsets` of a `preview` once, and no others.
 fn reset_offsets(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (group, preview) = (confirmed(form, "group")?, form.optional::<u128>("preview")?);
+    let group = confirmed(form, "group")?;
+    let preview = form.optional::<u128>("preview")?;
     let applied = || APPLIED.lock().unwrap_or_else(PoisonError::into_inner);
     if preview.is_some_and(|preview| applied().contains(&preview)) {
         return Ok(Value::Null);

@@ -24,7 +24,9 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         Some(Unlisted::Denied) => Problem::Forbidden(error.to_string()),
         _ => error.into(),
     })?;
-    let (problem, mut all, fits) = (found.problem(), found.all, form.filter());
+    let problem = found.problem();
+    let mut all = found.all;
+    let fits = form.filter();
     if named("producers").is_some() {
         all.iter_mut().for_each(|client| client.writes.retain(|used| !used.is_deleted));
         all.retain(|client| !client.writes.is_empty() || client.has_more_topics);

@@ -24,9 +24,11 @@ pub fn records(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         .ok_or_else(|| {
             Problem::Bad(format!("a step takes up to {WEB_UI_RECORDS_MAX} ascending offsets"))
         })?;
-    let (partition, topic) = (form.number("partition")?, topic_of(visitor, form)?);
+    let partition = form.number("partition")?;
+    let topic = topic_of(visitor, form)?;
     let until = Instant::now() + WEB_UI_WORK_TIME;
-    let (mut told, mut room) = (Vec::new(), WEB_UI_FETCH_BYTES_MAX as usize);
+    let mut told = Vec::new();
+    let mut room = WEB_UI_FETCH_BYTES_MAX as usize;
     let skip_to = |told: &mut Vec<Value>, offset: i64| {
         told.resize(offsets.partition_point(|wanted| *wanted < offset), Value::Null);
     };

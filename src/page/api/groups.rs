@@ -65,7 +65,8 @@ impl GroupsAndTopics {
 /// Lists the groups that match the form's filter, and that read its `topic` if it names one. A
 /// group's lag is null if there was no time to read its offsets.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (fits, only) = (form.filter(), Some(form.text("topic")).filter(|topic| !topic.is_empty()));
+    let fits = form.filter();
+    let only = Some(form.text("topic")).filter(|topic| !topic.is_empty());
     let survey = GroupsAndTopics::ask(visitor, |group| fits(&group.group_id))?;
     let (_, letter_ends) = ends(visitor, letters::topics_of(&survey.groups))?;
     let GroupsAndTopics { groups, ends, omitted, is_whole, .. } = survey;
@@ -111,7 +112,9 @@ pub fn holding(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
 
 /// A group's members, and its partitions whose topic and number fit the filter.
 pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (cluster, id, fits) = (&mut visitor.cluster, form.text("group"), form.filter());
+    let cluster = &mut visitor.cluster;
+    let id = form.text("group");
+    let fits = form.filter();
     let mut group = group(cluster, id)?;
     let members_omitted = cut(&mut group.members, WEB_UI_MEMBERS_MAX);
     let members = group.members.iter().map(|member| {
@@ -149,8 +152,8 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     owners.retain(|((topic, number), _)| fits(&format!("{} {number}", topic.as_str())));
     let omitted = cut(&mut owners, WEB_UI_ROWS_MAX);
     let rows = owners.into_iter().map(|(key @ (topic, partition), member)| {
-        let (ends, committed) =
-            (ends.get(key).and_then(|ends| ends.as_ref().ok()), committed.get(key));
+        let ends = ends.get(key).and_then(|ends| ends.as_ref().ok());
+        let committed = committed.get(key);
         json!({
             "topic": topic.as_str(),
             "partition": partition,

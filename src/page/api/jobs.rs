@@ -49,7 +49,8 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         queues.retain(|key, _| *key == only);
     }
     let topics = visitor.topics(Some(&topic_names(queues.keys())))?;
-    let (group, until) = (form.text("group"), Instant::now() + WEB_UI_WORK_TIME);
+    let group = form.text("group");
+    let until = Instant::now() + WEB_UI_WORK_TIME;
     let choice = JobChoice { group, from: form.optional("from")?, count: ROWS_MAX, until };
     let subjects = subjects(visitor, &topic_names(queues.keys()))?;
     let decoder = visitor.schemas.decoder(subjects);
@@ -113,9 +114,10 @@ pub fn letters(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         Some(partition) => Some(((topic(form.text("topic")), partition), form.number("from")?)),
         None => None,
     };
-    let (group, until) = (form.text("group"), Instant::now() + WEB_UI_WORK_TIME);
-    let (page, decoder) =
-        (Page { group, from, count: ROWS_MAX, until }, visitor.schemas.decoder(subjects));
+    let group = form.text("group");
+    let until = Instant::now() + WEB_UI_WORK_TIME;
+    let page = Page { group, from, count: ROWS_MAX, until };
+    let decoder = visitor.schemas.decoder(subjects);
     let unsent = unsent(&mut visitor.cluster, &page, &told, &topics, |record| {
         LazyRecord::new(record, &decoder).shown(WEB_UI_PREVIEW_BYTES)
     })?;

@@ -80,14 +80,17 @@ pub fn list(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
 /// is null if the visitor may not read the topic. If the consumer waits for the transaction at the
 /// offset `open`, `holder` is its transactional id, if known.
 pub fn due(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (topic, partition) = (visitor.topic(form)?, form.number("partition")?);
-    let (cluster, range) = (&mut visitor.cluster, form.number("from")?..form.number("to")?);
+    let topic = visitor.topic(form)?;
+    let partition = form.number("partition")?;
+    let cluster = &mut visitor.cluster;
+    let range = form.number("from")?..form.number("to")?;
     // The right is checked first, because each denied fetch would write a line to the audit log.
     let allowed = rights::on_topics(cluster, &[name(&topic)], Operation::Read)?;
     if allowed.iter().any(|(_, right)| right.is_err()) {
         return Ok(json!({ "isDue": null, "next": range.start }));
     }
-    let (until, mut first) = (Instant::now() + WEB_UI_WORK_TIME, None);
+    let until = Instant::now() + WEB_UI_WORK_TIME;
+    let mut first = None;
     let next = read(cluster, &topic, partition, range, AS_CONSUMER, until, |record| {
         first = Some(record.offset);
         false

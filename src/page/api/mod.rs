@@ -133,7 +133,8 @@ impl<'a> Visitor<'a> {
     /// without a majority, the metadata also names brokers that are down, and each would cause a
     /// timeout.
     fn check_majority(&mut self) -> Result<()> {
-        let (named, up) = (self.cluster.metadata(Some(&[]))?.brokers, self.brokers_up());
+        let named = self.cluster.metadata(Some(&[]))?.brokers;
+        let up = self.brokers_up();
         match named.iter().all(|broker| up.contains(&broker.node_id)) {
             true => Ok(()),
             false => Err(Problem::Unavailable(format!(

@@ -34,7 +34,8 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     }
     let mut rows = Vec::new();
     for (node, shards) in nodes {
-        let (first, told) = (shards[0], node_stats.get(&node.unsigned_abs()));
+        let first = shards[0];
+        let told = node_stats.get(&node.unsigned_abs());
         let stats = told.and_then(|told| told.as_ref().ok());
         let disk = if wants_disks && stats.is_some() {
             disk(&mut visitor.cluster, *first.broker_id)

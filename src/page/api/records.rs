@@ -46,7 +46,8 @@ pub const AS_CONSUMER: FetchOptions =
 ///
 /// The partitions whose leaders haven't answered are returned in `missing`.
 pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (mut topic, now) = (topic_of(visitor, form)?, now_ms());
+    let mut topic = topic_of(visitor, form)?;
+    let now = now_ms();
     if let Some(only) = form.optional("partition")? {
         leader(&topic, only)?;
         topic.partitions.retain(|partition| partition.partition_index == only);
@@ -56,14 +57,17 @@ pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let mut problem =
         missing.first().map(|partition| format!("partition {partition} has no leader"));
     let id = topic.topic_id.to_string();
-    let (cluster, topics) = (&mut visitor.cluster, [topic]);
+    let cluster = &mut visitor.cluster;
+    let topics = [topic];
     // Negative times have other meanings in the protocol.
     let mut at = |field| -> Result<_> {
         let time = form.optional::<i64>(field)?;
         Ok(time.map(|time| at_time(cluster, &topics, time.max(0))).unwrap_or_default())
     };
-    let (mut starts, mut stops) = (at("time")?, at("until")?);
-    let (mut ranges, mut later) = (Vec::new(), Vec::new());
+    let mut starts = at("time")?;
+    let mut stops = at("until")?;
+    let mut ranges = Vec::new();
+    let mut later = Vec::new();
     let ends = offsets(cluster, &topics);
     let held = if committed_only(form) { held_back(cluster, &topics, &ends) } else { [].into() };
     for (key, ends) in ends {
@@ -101,7 +105,8 @@ pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 /// The topic that a query names. If the query has a `topicId`, a later topic of that name is
 /// refused, since it has other records at the same offsets.
 pub fn topic_of(visitor: &mut Visitor<'_>, form: &Form) -> Result<MetadataResponseTopic> {
-    let (topic, id) = (visitor.topic(form)?, form.text("topicId"));
+    let topic = visitor.topic(form)?;
+    let id = form.text("topicId");
     if id.is_empty() || id == topic.topic_id.to_string() {
         return Ok(topic);
     }
@@ -130,14 +135,19 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
              records"
         ))
     })?;
-    let (wanted, keeps_last) = (SearchFilter::new(form)?, form.text("keep") == "last");
+    let wanted = SearchFilter::new(form)?;
+    let keeps_last = form.text("keep") == "last";
     let topic = topic_of(visitor, form)?;
-    let (until, mut parts) = (Instant::now() + WEB_UI_WORK_TIME, Vec::new());
+    let until = Instant::now() + WEB_UI_WORK_TIME;
+    let mut parts = Vec::new();
     let subjects = subjects(visitor, &[form.text("topic")])?;
-    let (cluster, decoder) = (&mut visitor.cluster, visitor.schemas.decoder(subjects));
+    let cluster = &mut visitor.cluster;
+    let decoder = visitor.schemas.decoder(subjects);
     let options = FetchOptions { committed_only: committed_only(form), ..ALL };
     for (partition, from, to) in ranges {
-        let (mut found, mut undecoded, mut reached) = (VecDeque::new(), false, from);
+        let mut found = VecDeque::new();
+        let mut undecoded = false;
+        let mut reached = from;
         let next = read(cluster, &topic, partition, from..to, options, until, |record| {
             reached = record.offset + 1;
             let seen = LazyRecord::new(record, &decoder);
@@ -176,8 +186,10 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 /// The record at an `offset` of a `partition`, with its headers. With `whole`, nothing of it is
 /// cut.
 pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (partition, offset) = (form.number("partition")?, form.number::<i64>("offset")?);
-    let (topic, range) = (topic_of(visitor, form)?, offset..offset.saturating_add(1));
+    let partition = form.number("partition")?;
+    let offset = form.number::<i64>("offset")?;
+    let topic = topic_of(visitor, form)?;
+    let range = offset..offset.saturating_add(1);
     let is_whole = !form.text("whole").is_empty();
     let why = "there is no record at this offset: it may have expired, or been compacted";
     let mut found = Err(Problem::Missing(why.into()));

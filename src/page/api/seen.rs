@@ -36,7 +36,8 @@ impl FieldPreview {
     fn decoded(bytes: &[u8], decoded: Option<&Decoded>, max: usize) -> FieldPreview {
         let schema = decoded.map(|Decoded { name, json }| match json {
             Ok(Json { format, text }) => {
-                let (id, format) = (name_in_words(*name), format.words());
+                let id = name_in_words(*name);
+                let format = format.words();
                 json!({ "id": id, "format": format, "json": FieldPreview::new(text, max) })
             }
             Err(why) => json!({ "id": name_in_words(*name), "problem": why.to_string() }),
@@ -90,7 +91,8 @@ impl<'a> LazyRecord<'a> {
     /// The record without its headers, and with `max` bytes of each field.
     pub fn shown(&self, max: usize) -> Value {
         let field = |part| Some(FieldPreview::decoded(self.bytes(part)?, self.decoded(part), max));
-        let (record, [key, value]) = (self.record, RecordPart::BOTH.map(field));
+        let record = self.record;
+        let [key, value] = RecordPart::BOTH.map(field);
         json!({ "offset": record.offset, "time": record.timestamp, "key": key, "value": value })
     }
 }

@@ -53,7 +53,8 @@ impl Measured {
 
 /// The topics that fit the filter. A sum is null if one of its partitions is unknown.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (mut topics, fits) = (visitor.topics(None)?, form.filter());
+    let mut topics = visitor.topics(None)?;
+    let fits = form.filter();
     topics.retain(|topic| fits(&name(topic)));
     topics.sort_by(|left, right| left.name.cmp(&right.name));
     let max = fitting(&topics).min(WEB_UI_ROWS_MAX);
@@ -94,12 +95,14 @@ fn nodes(brokers: &[BrokerId]) -> Vec<i32> {
 
 /// The partitions of a topic whose numbers fit the filter.
 pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (mut topic, fits) = (visitor.topic(form)?, form.filter());
+    let mut topic = visitor.topic(form)?;
+    let fits = form.filter();
     topic.partitions.retain(|partition| fits(&partition.partition_index.to_string()));
     let omitted = cut(&mut topic.partitions, WEB_UI_ROWS_MAX);
     let measured = Measured::ask(visitor, std::slice::from_ref(&topic));
     let rows = topic.partitions.iter().map(|partition| {
-        let (number, leader) = (partition.partition_index, *partition.leader_id);
+        let number = partition.partition_index;
+        let leader = *partition.leader_id;
         let ends = measured.ends(&topic, number);
         let size = measured.sizes.as_ref().and_then(|sizes| sizes.of_partition(&topic, number));
         json!({
@@ -127,7 +130,8 @@ pub fn settings(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         told.unwrap_or(Some(Vec::new())).ok_or_else(|| lacks(Operation::DescribeConfigs))?;
     all.sort_by_key(|setting| !is_set(setting));
     let rows = all.iter().map(|setting| {
-        let (name, unit) = (setting.name.as_str(), with_unit(setting));
+        let name = setting.name.as_str();
+        let unit = with_unit(setting);
         json!({ "name": name, "value": value(setting), "unit": unit, "source": source(setting) })
     });
     Ok(json!({ "rows": rows.collect::<Value>() }))

@@ -12,10 +12,12 @@ use hutong_client::topic::trash::{
 /// The deleted topics that fit the filter, the newest deletion first. A sum is null if the leader
 /// of one of the partitions doesn't answer.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (mut topics, fits) = (trash(&mut visitor.cluster)?.topics, form.filter());
+    let mut topics = trash(&mut visitor.cluster)?.topics;
+    let fits = form.filter();
     topics.retain(|topic| fits(&topic.name));
     topics.reverse();
-    let (omitted, brokers) = (cut(&mut topics, WEB_UI_ROWS_MAX), visitor.brokers_up());
+    let omitted = cut(&mut topics, WEB_UI_ROWS_MAX);
+    let brokers = visitor.brokers_up();
     measure(&mut visitor.cluster, brokers, &mut topics);
     let rows = topics.iter().map(|topic| {
         let if_whole = |sum: u64| (topic.led == topic.partitions).then_some(sum);
@@ -36,7 +38,8 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 /// Brings the topic with the form's `id` back, under the name in `topic`. It only replaces another
 /// topic once the visitor has been told of that one, and then of its readers.
 pub fn undelete(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (cluster, name) = (&mut visitor.cluster, form.text("topic"));
+    let cluster = &mut visitor.cluster;
+    let name = form.text("topic");
     let wanted = TopicToUndelete { id: parse_id(form.text("id")).map_err(Problem::Bad)?, name };
     let replace = match [form.text("accepted"), form.text("insisted")] {
         ["", _] => Replace::Never,

@@ -88,7 +88,8 @@ impl SearchFilter {
         let is_set = |field| !form.text(field).is_empty();
         let key = pattern(form.text("key"), !is_set("binary"))?;
         let [value, header] = ["value", "header"].map(|field| pattern(form.text(field), true));
-        let (time, until) = (form.optional("time")?, form.optional("until")?);
+        let time = form.optional("time")?;
+        let until = form.optional("until")?;
         let number = form.optional("number")?;
         let is_key_exact = is_set("exact");
         Ok(SearchFilter { time, until, key, is_key_exact, number, value: value?, header: header? })

@@ -248,7 +248,8 @@ requests! {
 /// unsupported, the caller must answer with [`api_versions_response`]. For other APIs it must close
 /// the connection.
 pub fn decode_request(header: &RequestHeader, frame: &Bytes) -> Result<Request, DecodeError> {
-    let (api_key, api_version) = (header.api_key, header.api_version);
+    let api_key = header.api_key;
+    let api_version = header.api_version;
     if api(api_key).is_none() {
         return Err(DecodeError::UnknownApi(api_key));
     }

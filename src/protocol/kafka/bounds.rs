@@ -97,7 +97,8 @@ pub(super) fn with_valid_strings(api_key: i16, version: i16, body: &[u8]) -> Opt
     let mut walk =
         BoundsWalk { invalid: Some(Vec::new()), ..BoundsWalk::new(api_key, version, body) };
     walk.structure(request_schemas::of(api_key)?).ok()?;
-    let (mut valid, mut copied) = (Vec::new(), 0);
+    let mut valid = Vec::new();
+    let mut copied = 0;
     for (field, string) in walk.invalid.filter(|invalid| !invalid.is_empty())? {
         let string = String::from_utf8_lossy(string);
         if string.len() > i16::MAX as usize {

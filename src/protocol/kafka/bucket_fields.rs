@@ -74,7 +74,8 @@ impl BucketHealth {
     /// none.
     pub fn of(directory: &DescribeLogDirsResult) -> Option<BucketHealth> {
         let bytes = directory.unknown_tagged_fields.get(&TAG)?;
-        let (mut reader, most) = (Reader::new(bytes), bytes.len());
+        let mut reader = Reader::new(bytes);
+        let most = bytes.len();
         Some(BucketHealth {
             address: reader.text(most).ok()?.into(),
             backed_up_at_ms: reader.option(Reader::i64).ok()?,

@@ -73,7 +73,8 @@ impl JobsWanted {
     /// Reads what `encode` wrote.
     pub fn decode(bytes: &[u8]) -> Result<JobsWanted, DecodeError> {
         let reader = &mut Reader::new(bytes);
-        let (ranges, from) = (reader.u16()?, reader.option(Reader::i64)?);
+        let ranges = reader.u16()?;
+        let from = reader.option(Reader::i64)?;
         Ok(JobsWanted { queues: WantedQueues::decode(reader.bytes(usize::MAX)?)?, from, ranges })
     }
 }
@@ -127,7 +128,8 @@ impl JobRange {
     }
 
     fn decode(reader: &mut Reader<'_>) -> Result<JobRange, DecodeError> {
-        let (offsets, deliveries) = (read_range(reader)?, reader.u16()?);
+        let offsets = read_range(reader)?;
+        let deliveries = reader.u16()?;
         let state = match reader.u8()? {
             0 => JobState::Ready,
             1 => JobState::Locked { until: reader.i64()? },
@@ -310,7 +312,8 @@ impl LetterTopics {
     pub fn decode(bytes: &[u8]) -> Result<LetterTopics, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let hides_some = reader.boolean()?;
-        let (has_bookmark, has_settings) = (reader.boolean()?, reader.boolean()?);
+        let has_bookmark = reader.boolean()?;
+        let has_settings = reader.boolean()?;
         let topics = read_list(reader, usize::MAX, |reader| {
             let name = read_text(reader)?;
             Ok(LetterTopic { name, is_shared: reader.boolean()?, is_readable: reader.boolean()? })

@@ -50,7 +50,8 @@ impl EncodedTopics {
     pub fn begin_topic(&mut self, topic: &MetadataResponseTopic, partitions: usize) {
         self.count += 1;
         self.note(topic.error_code);
-        let (out, flexible) = (&mut self.bytes, self.version >= FLEXIBLE_FROM);
+        let out = &mut self.bytes;
+        let flexible = self.version >= FLEXIBLE_FROM;
         out.extend(topic.error_code.to_be_bytes());
         put_nullable_string(out, flexible, topic.name.as_ref().map(|name| name.as_str()));
         if self.version >= 10 {
@@ -87,8 +88,10 @@ impl EncodedMetadata {
     /// The bytes before the first topic, and those behind the last.
     fn around_topics(&self, version: i16) -> Result<[Vec<u8>; 2]> {
         ensure!(version == self.topics.version, "the topics have another version");
-        let (response, flexible) = (&self.response, version >= FLEXIBLE_FROM);
-        let (mut head, mut tail) = (Vec::new(), Vec::new());
+        let response = &self.response;
+        let flexible = version >= FLEXIBLE_FROM;
+        let mut head = Vec::new();
+        let mut tail = Vec::new();
         if version >= 3 {
             head.extend(response.throttle_time_ms.to_be_bytes());
         }
@@ -190,7 +193,8 @@ mod tests {
         message: &(impl Encodable + ErrorCodes),
         version: i16,
     ) -> (Vec<u8>, Vec<i16>) {
-        let (mut bytes, mut errors) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut errors = Vec::new();
         message.encode(&mut bytes, version).unwrap();
         assert_eq!(message.compute_size(version).unwrap(), bytes.len());
         message.error_codes(&mut |code| errors.push(code));
@@ -202,7 +206,8 @@ mod tests {
     #[test]
     fn each_version_has_the_bytes_and_the_errors_of_the_crates_message() {
         for version in MetadataResponse::VERSIONS.min..=MetadataResponse::VERSIONS.max {
-            let (mut response, mut topics) = (example(version), EncodedTopics::new(version));
+            let mut response = example(version);
+            let mut topics = EncodedTopics::new(version);
             let expected = bytes_and_errors(&response, version);
             for topic in std::mem::take(&mut response.topics) {
                 topics.begin_topic(&topic, topic.partitions.len());

@@ -129,7 +129,8 @@ pub fn check(copied_range: &[u8]) -> Result<(), &'static str> {
     let mut read = 0;
     for (range, header) in batches(all) {
         read = range.end;
-        let (batch, last) = (&all[range], header.last_offset());
+        let batch = &all[range];
+        let last = header.last_offset();
         if !header.has_crc_of(batch) || header.codec() > CODEC_ZSTD {
             return Err("a mirror's batch is damaged");
         }

@@ -181,8 +181,8 @@ impl Snapshots {
     /// Reads what `encode` wrote.
     pub fn decode(bytes: &[u8]) -> Result<Snapshots, DecodeError> {
         let all = read_list(&mut Reader::new(bytes), QUEUES_PER_REQUEST, |reader| {
-            let (code, state_snapshot) =
-                (ErrorCode(reader.i16()?), reader.option(StateSnapshot::decode)?);
+            let code = ErrorCode(reader.i16()?);
+            let state_snapshot = reader.option(StateSnapshot::decode)?;
             Ok(if code.is_none() { Ok(state_snapshot) } else { Err(code) })
         });
         all.map(Snapshots)
@@ -213,7 +213,8 @@ impl Import {
     /// Reads what `encode_all` wrote.
     pub fn decode_all(bytes: &[u8]) -> Result<Vec<Import>, DecodeError> {
         read_list(&mut Reader::new(bytes), QUEUES_PER_REQUEST, |reader| {
-            let (partition, replaces) = (read_partition(reader)?, reader.option(Reader::u64)?);
+            let partition = read_partition(reader)?;
+            let replaces = reader.option(Reader::u64)?;
             Ok(Import { partition, replaces, state_snapshot: StateSnapshot::decode(reader)? })
         })
     }

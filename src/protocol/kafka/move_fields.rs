@@ -159,7 +159,8 @@ impl ListedMove {
     fn decode(reader: &mut Reader<'_>) -> Result<ListedMove, DecodeError> {
         let group = |reader: &mut Reader<'_>| reader.u32().map(RaftGroupId);
         let progress = |reader: &mut Reader<'_>| {
-            let (bytes, bytes_left) = (reader.u64()?, reader.u64()?);
+            let bytes = reader.u64()?;
+            let bytes_left = reader.u64()?;
             Ok(MoveProgress { bytes, bytes_left, obstacle: reader.option(Obstacle::decode)? })
         };
         Ok(match reader.u8()? {

@@ -70,7 +70,8 @@ impl Granted {
 
     fn decode(field: &[u8]) -> Result<Granted, DecodeError> {
         let mut reader = Reader::new(field);
-        let (is_unlimited, cluster) = (reader.boolean()?, reader.u16()?);
+        let is_unlimited = reader.boolean()?;
+        let cluster = reader.u16()?;
         let names = read_list(&mut reader, RIGHTS_NAMES_MAX, |reader| reader.u16())?;
         Ok(Granted { is_unlimited, cluster, names })
     }

@@ -203,7 +203,9 @@ fn put_field(out: &mut Vec<u8>, tag: i32, field: &[u8]) {
 
 /// The body of a response of version 1 as version 0 has it, and the lags that were taken out.
 pub fn without_lags(body: &[u8]) -> Result<(Vec<u8>, Vec<i64>), super::decode_error::DecodeError> {
-    let (mut reader, mut kept, mut lags) = (KafkaFields::new(body, 4), Vec::new(), Vec::new());
+    let mut reader = KafkaFields::new(body, 4);
+    let mut kept = Vec::new();
+    let mut lags = Vec::new();
     let mut from = 0;
     let skip_error = |reader: &mut KafkaFields<'_>| {
         reader.i16()?;

@@ -30,7 +30,8 @@ impl OpenBatch {
             records.extend_from_slice(stored.get(..bytes_max.min(stored.len()))?);
         }
         records.shrink_to_fit();
-        let (mut places, mut at) = (Vec::new(), 0);
+        let mut places = Vec::new();
+        let mut at = 0;
         while let Some(record) = record_front(&records[at..]) {
             places.push((record.offset as u32, at as u32));
             at += record.bytes;

@@ -105,9 +105,11 @@ fn take_whole<'a>(records: &mut &'a [u8], batch: &BatchHeader) -> Option<Record<
     let created = batch.base_timestamp.wrapping_add(take_signed(&mut rest)?);
     let timestamp = if batch.append_time() { batch.max_timestamp } else { created };
     let offset = batch.base_offset.checked_add(take_signed(&mut rest)?)?;
-    let (key, value) = (take_field(&mut rest)?, take_field(&mut rest)?);
+    let key = take_field(&mut rest)?;
+    let value = take_field(&mut rest)?;
     let header_count = take_signed(&mut rest)?;
-    let (headers, mut unchecked) = (Headers(rest), Headers(rest));
+    let headers = Headers(rest);
+    let mut unchecked = Headers(rest);
     for _ in 0..header_count {
         unchecked.next()?;
     }

@@ -104,7 +104,8 @@ pub fn broker_id(node: NodeId, shard: ShardId) -> i32 {
 
 /// The node and the shard that a broker id stands for. `None` if it is negative.
 pub fn node_and_shard_of(broker: i32) -> Option<(NodeId, ShardId)> {
-    let (node, shard) = (broker / BROKERS_PER_NODE, broker % BROKERS_PER_NODE);
+    let node = broker / BROKERS_PER_NODE;
+    let shard = broker % BROKERS_PER_NODE;
     (broker >= 0).then_some((NodeId(node as u32), ShardId(shard as u16)))
 }
 

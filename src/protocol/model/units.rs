@@ -34,7 +34,8 @@ fn count_of(text: &str, (unit, name): Unit) -> Result<i64, String> {
     if let Ok(count) = text.trim().parse() {
         return Ok(count);
     }
-    let (nanos, unit) = (duration(text)?.as_nanos(), unit.as_nanos());
+    let nanos = duration(text)?.as_nanos();
+    let unit = unit.as_nanos();
     match nanos % unit {
         0 => Ok((nanos / unit) as i64),
         _ => Err(format!("{text:?} is no whole number of {name}")),

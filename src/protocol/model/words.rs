@@ -30,7 +30,8 @@ const PLAIN: [(&str, &str); 23] = [
 
 /// The name that a misspelt one is nearest to, if any is near.
 pub fn nearest<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let (lower, most) = (typed.to_lowercase(), (typed.len() / 3).min(3));
+    let lower = typed.to_lowercase();
+    let most = (typed.len() / 3).min(3);
     // Most names are ruled out by their lengths, which is quick.
     let alike =
         names.into_iter().filter(|name| *name != typed && name.len().abs_diff(typed.len()) <= most);

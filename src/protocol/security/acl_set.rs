@@ -100,7 +100,8 @@ impl AclSet {
 
     /// The bits of the operations on a resource that an ACL allows, and none denies.
     pub fn allowed(&self, principal: &str, host: &str, kind: ResourceKind, name: &str) -> u16 {
-        let (mut allowed, mut denied) = (0, 0);
+        let mut allowed = 0;
+        let mut denied = 0;
         for acl in self.deciding(principal, host, kind, name) {
             match acl.permission {
                 Permission::Allow => allowed |= acl.operations(),

@@ -248,7 +248,8 @@ impl ScramClient {
         if !(ITERATIONS_MIN..=CLIENT_ITERATIONS_MAX).contains(&iterations) {
             return Err("the server asks for fewer than 4,096 or more than 1,000,000 iterations");
         }
-        let (hash, salted) = (self.hash, salted(&salt, iterations));
+        let hash = self.hash;
+        let salted = salted(&salt, iterations);
         let keys = Credential::from_salted(hash, &salted, salt, iterations);
         let covered = format!("c=biws,r={nonce}");
         let said = format!("{},{message},{covered}", self.bare);

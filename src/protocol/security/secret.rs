@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn derived_bytes_depend_on_the_secret_and_on_each_part() {
-        let (one, other) = (Secret::new("one"), Secret::new("other"));
+        let one = Secret::new("one");
+        let other = Secret::new("other");
         assert_eq!(one.derive(&[b"ab", b"c"]), one.derive(&[b"ab", b"c"]));
         assert_ne!(one.derive(&[b"ab", b"c"]), one.derive(&[b"a", b"bc"]));
         assert_ne!(one.derive(&[b"ab"]), other.derive(&[b"ab"]));

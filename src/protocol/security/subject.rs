@@ -50,7 +50,8 @@ fn name_text(name: &X509Name<'_>) -> Result<String, String> {
 }
 
 fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> Result<String, String> {
-    let (number, value) = (attribute.attr_type().to_id_string(), attribute.attr_value());
+    let number = attribute.attr_type().to_id_string();
+    let value = attribute.attr_value();
     let keyword = KEYWORDS.iter().find(|(of, _)| *of == number).map(|(_, keyword)| *keyword);
     let name = keyword.unwrap_or(&number);
     let unreadable = || format!("{name} in the certificate's subject isn't UTF-8: issue it anew");

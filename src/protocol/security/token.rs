@@ -150,7 +150,8 @@ fn header_of(token: &[u8]) -> Option<Header> {
 impl TokenRules {
     fn check(&self, claims: &Value, now: Wallclock) -> Result<LoginResult, String> {
         if claims["iss"] != self.issuer {
-            let (found, issuer) = (quoted(&claims["iss"]), &self.issuer);
+            let found = quoted(&claims["iss"]);
+            let issuer = &self.issuer;
             return Err(format!("the token's issuer is {found}, and not {issuer:?}"));
         }
         let audiences = match &claims["aud"] {
@@ -158,7 +159,8 @@ impl TokenRules {
             one => std::slice::from_ref(one),
         };
         if !audiences.iter().any(|found| self.audiences.iter().any(|wanted| found == wanted)) {
-            let (found, wanted) = (quoted(&claims["aud"]), &self.audiences);
+            let found = quoted(&claims["aud"]);
+            let wanted = &self.audiences;
             return Err(format!("the token's audience is {found}, and none of {wanted:?}"));
         }
         let millis = |name: &str| match claims[name].as_f64() {

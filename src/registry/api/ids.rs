@@ -73,7 +73,8 @@ impl<H: Host> Api<'_, H> {
         let content = &stored.content;
         let serialized = match (asked.text("format"), &content.format) {
             (Some("serialized"), Ok(Format::Protobuf)) => {
-                let (registry, stored) = (registry.clone(), stored.clone());
+                let registry = registry.clone();
+                let stored = stored.clone();
                 Box::pin(self.host.run(BlockingWork::Read, move || serialize(&registry, &stored)))
                     .await?
             }

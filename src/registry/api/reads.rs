@@ -101,7 +101,8 @@ impl<H: Host> Api<'_, H> {
     }
 
     async fn list(&self, asked: RoutedRequest) -> ApiAnswer {
-        let (schemas, question) = (self.schemas.clone(), asked.clone());
+        let schemas = self.schemas.clone();
+        let question = asked.clone();
         let all = self.host.run(BlockingWork::Wait, move || {
             Ok(listed(&schemas.sync()?.registry.state(), &question))
         });
@@ -110,7 +111,8 @@ impl<H: Host> Api<'_, H> {
     }
 
     async fn setting(&self, asked: &RoutedRequest) -> ApiAnswer {
-        let (scope, is_subject) = (&asked.subject, topic_of(&asked.subject).is_some());
+        let scope = &asked.subject;
+        let is_subject = topic_of(&asked.subject).is_some();
         if is_subject {
             self.need(Describe, scope).await?;
         }
@@ -148,7 +150,8 @@ impl<H: Host> Api<'_, H> {
 
 /// The version in a request's path, or else the latest one with the metadata in its query.
 fn named_version(state: &RegistryState, asked: &RoutedRequest) -> Result<Version, RegistryRefusal> {
-    let (subject, deleted) = (&asked.subject, asked.deleted());
+    let subject = &asked.subject;
+    let deleted = asked.deleted();
     if let Some(which) = asked.version {
         return state.version(subject, which, deleted).cloned();
     }
@@ -163,7 +166,8 @@ fn named_version(state: &RegistryState, asked: &RoutedRequest) -> Result<Version
 
 /// The versions that a list is about. A list of names gets one for each subject.
 fn listed(state: &RegistryState, asked: &RoutedRequest) -> Vec<Version> {
-    let (prefix, deleted) = (asked.prefix(), asked.deleted());
+    let prefix = asked.prefix();
+    let deleted = asked.deleted();
     let is_taken = |version: &&Version| deleted.takes(version.is_deleted);
     let subjects = state.subjects(&prefix);
     match asked.action {

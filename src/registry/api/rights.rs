@@ -116,7 +116,8 @@ impl Rights {
 
     async fn ask(&self, host: &impl Host, names: &[&str]) -> Result<Granted, Problem> {
         let short = names.iter().map(|name| &name[..name.floor_char_boundary(NAME_BYTES_MAX)]);
-        let (since, request) = (Instant::now(), ask(&Vec::from_iter(short)));
+        let since = Instant::now();
+        let request = ask(&Vec::from_iter(short));
         let granted = Granted::of(&host.metadata(&request).await?).ok_or_else(is_behind)?;
         self.tidy();
         let mut told = self.told.borrow_mut();

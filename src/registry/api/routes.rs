@@ -197,8 +197,8 @@ impl RoutedRequest {
                 number.map_err(|_| Problem::new(400, format!("{name} is no number: give one.")))?;
             Ok::<_, Problem>(number.and_then(|number| usize::try_from(number).ok()))
         };
-        let (offset, limit) =
-            (number("offset")?.unwrap_or(0), number("limit")?.unwrap_or(usize::MAX));
+        let offset = number("offset")?.unwrap_or(0);
+        let limit = number("limit")?.unwrap_or(usize::MAX);
         Ok(all.into_iter().skip(offset).take(limit).collect())
     }
 }

@@ -128,8 +128,9 @@ impl<H: Host> Api<'_, H> {
         asked: &RoutedRequest,
         body: Vec<u8>,
     ) -> Result<(Arc<Registry>, Proposal), Problem> {
-        let (schemas, subject, normalize) =
-            (self.schemas.clone(), asked.subject.clone(), asked.has("normalize"));
+        let schemas = self.schemas.clone();
+        let subject = asked.subject.clone();
+        let normalize = asked.has("normalize");
         let read = self.host.run(BlockingWork::Wait, move || {
             let proposal = Proposal::new(&subject, parsed(&body)?, normalize)?;
             Ok((schemas.sync()?.registry, proposal))
@@ -147,7 +148,8 @@ impl<H: Host> Api<'_, H> {
 }
 
 fn delete(schemas: &Schemas, asked: &RoutedRequest, author: &Author) -> ApiAnswer {
-    let (subject, deletion) = (&asked.subject, asked.deletion());
+    let subject = &asked.subject;
+    let deletion = asked.deletion();
     let how = if deletion == Deletion::Permanent { ", permanently" } else { "" };
     if asked.action == Action::DeleteSubject {
         let decide = |registry: &Registry, lineage: &Lineage| {
@@ -169,7 +171,8 @@ fn delete(schemas: &Schemas, asked: &RoutedRequest, author: &Author) -> ApiAnswe
 }
 
 fn set_mode(schemas: &Schemas, asked: &RoutedRequest, mode: Mode, author: &Author) -> ApiAnswer {
-    let (scope, new) = (&asked.subject, json!({ "mode": mode }));
+    let scope = &asked.subject;
+    let new = json!({ "mode": mode });
     let decide = |registry: &Registry, lineage: &Lineage| {
         registry.state().set_mode(scope, mode, asked.has("force"), lineage)
     };
@@ -221,7 +224,8 @@ fn alteration(scope: &str, new: &Value, old: &Value) -> String {
 
 fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     hutong_protocol::model::json::from_slice(body).map_err(|error| {
-        let (status, error) = (if error.is_data() { 422 } else { 400 }, error.to_string());
+        let status = if error.is_data() { 422 } else { 400 };
+        let error = error.to_string();
         let why = format!(
             "The body can't be read ({error:.200}): send a JSON object, in which a schema is a \
              string."

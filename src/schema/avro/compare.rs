@@ -106,7 +106,8 @@ impl Comparison<'_> {
     }
 
     fn faults_of(&mut self, pair: TypePair, depth: usize) -> Result<Vec<Incompatibility>, Stop> {
-        let (reader, writer) = (&self.reader[pair.reader], &self.writer[pair.writer]);
+        let reader = &self.reader[pair.reader];
+        let writer = &self.writer[pair.writer];
         let mut faults = Vec::new();
         if reader.kind.word() == writer.kind.word() && !names_match(reader, writer) {
             faults.push(Incompatibility::Name);
@@ -171,7 +172,8 @@ impl Comparison<'_> {
         let mut fault = Incompatibility::NoBranch;
         for reader in branches {
             let pair = TypePair { reader: *reader, writer };
-            let (reader, writer) = (&self.reader[pair.reader], &self.writer[pair.writer]);
+            let reader = &self.reader[pair.reader];
+            let writer = &self.writer[pair.writer];
             let is_namesake = names_match(reader, writer);
             if self.skips_other_names && !is_namesake {
                 self.spend(1)?;

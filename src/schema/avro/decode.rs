@@ -109,7 +109,8 @@ impl Decoder<'_> {
         start: usize,
         depth: usize,
     ) -> Option<bool> {
-        let (types, text) = (self.types, &self.json[start..]);
+        let types = self.types;
+        let text = &self.json[start..];
         let Some(shape) = Shape::of_text(text) else { return Some(true) };
         self.steps_left = self.steps_left.checked_sub(branches.len() / BRANCHES_PER_STEP)?;
         // Most unions are a null and one other type, and need no trial.

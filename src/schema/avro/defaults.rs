@@ -66,7 +66,8 @@ impl Validator<'_> {
     /// Returns `None` if a limit is reached.
     fn fits(&mut self, id: TypeId, value: &Json<'_>, depth: usize) -> Option<bool> {
         self.steps_left = self.steps_left.checked_sub(1).filter(|_| depth < CONTENT_DEPTH_MAX)?;
-        let (types, depth) = (self.types, depth + 1);
+        let types = self.types;
+        let depth = depth + 1;
         Some(match (&types[id].kind, value) {
             (TypeKind::Null, Json::Null) | (TypeKind::Boolean, Json::Bool(_)) => true,
             (TypeKind::Int, _) => value.as_i32().is_some(),

@@ -69,7 +69,8 @@ impl Explainer<'_> {
 
     /// A path such as `items[].price`, or `labels{}` for the values of a map.
     fn path_of(&self, fault: Incompatibility, pair: TypePair, outer: &str) -> String {
-        let (reader, writer) = (&self.reader[pair.reader], &self.writer[pair.writer]);
+        let reader = &self.reader[pair.reader];
+        let writer = &self.writer[pair.writer];
         let path = match (fault, &reader.kind, &writer.kind) {
             (
                 Incompatibility::NoDefault { position } | Incompatibility::InField { position, .. },
@@ -93,7 +94,8 @@ impl Explainer<'_> {
     }
 
     fn difference(&self, fault: Incompatibility, pair: TypePair, path: String) -> Difference {
-        let (reader, writer) = (&self.reader[pair.reader], &self.writer[pair.writer]);
+        let reader = &self.reader[pair.reader];
+        let writer = &self.writer[pair.writer];
         let place = if path.is_empty() { String::new() } else { format!("in the field {path}, ") };
         let (rule, words) = match (fault, &reader.kind, &writer.kind) {
             (Incompatibility::NoDefault { .. }, ..) => (

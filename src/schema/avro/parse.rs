@@ -169,7 +169,8 @@ impl Parser {
     /// Gives a name its place among the types, unless it has one.
     fn reserve(&mut self, name: FullName) -> &mut KnownName {
         self.names.entry(name).or_insert_with_key(|name| {
-            let (name, aliases) = (name.clone(), IndexSet::new());
+            let name = name.clone();
+            let aliases = IndexSet::new();
             let named = NamedType { name, doc: None, aliases, is_referenced: false };
             self.types.push(Type { named: Some(named.into()), ..Type::plain(TypeKind::Null) });
             KnownName { id: self.types.len() - 1, is_defined: false, is_complete: false }
@@ -226,7 +227,8 @@ impl Parser {
         let owner = format!("the {word} {}", quote(&named.name.local));
         // The name is known before the fields are read, because they may use it.
         let known = self.reserve(named.name.clone());
-        let (id, is_first) = (known.id, !known.is_defined);
+        let id = known.id;
+        let is_first = !known.is_defined;
         known.is_defined = true;
         let kind = match word {
             "enum" => self.symbols(schema, &owner)?,
@@ -337,7 +339,8 @@ impl Parser {
             let known = words.find(|word| word.eq_ignore_ascii_case(text));
             if known.is_none() {
                 self.note_flaw(|| {
-                    let (name, order) = (quote(name), order.describe());
+                    let name = quote(name);
+                    let order = order.describe();
                     format!(
                         "the field {name} has the order {order}: use ascending, descending or \
                          ignore"
@@ -451,7 +454,8 @@ fn fixed(schema: &Json<'_>, owner: &str) -> ParseResult<TypeKind> {
 fn are_equal(types: &[Type], first: &Type, second: &Type) -> bool {
     // Named types inside are equal if they were merged when they were read.
     let same = |one: &TypeId, other: &TypeId| {
-        let (first, second) = (&types[*one], &types[*other]);
+        let first = &types[*one];
+        let second = &types[*other];
         one == other
             || first.named.is_none() && second.named.is_none() && are_equal(types, first, second)
     };

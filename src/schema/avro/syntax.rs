@@ -208,7 +208,8 @@ impl<'a> SyntaxReader<'a> {
 
     fn string(&mut self) -> Result<Cow<'a, str>, Unreadable> {
         let rest = self.rest();
-        let (mut end, mut has_escapes) = (1, false);
+        let mut end = 1;
+        let mut has_escapes = false;
         loop {
             match rest.as_bytes().get(end) {
                 Some(b'"') => break,

@@ -256,7 +256,8 @@ impl<'a> Builder<'_, 'a> {
         keywords: &Keywords<'_, 'a>,
         scope: ScopeIndex,
     ) -> Result<(), Invalid> {
-        let (mut prefix, mut rest) = ("prefixItems", "items");
+        let mut prefix = "prefixItems";
+        let mut rest = "items";
         if keywords.draft >= Draft::Draft202012 {
             let must_be = "one schema in draft 2020-12: write a tuple as \"prefixItems\"";
             keywords.read("items", must_be, |items| (!items.is_array()).then_some(()))?;

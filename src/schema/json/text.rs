@@ -37,7 +37,8 @@ struct Printed<'a> {
 
 impl Serialize for Printed<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let (text, layout) = (self.raw.get(), self.layout);
+        let text = self.raw.get();
+        let layout = self.layout;
         let unreadable = |error: serde_json::Error| S::Error::custom(error);
         let inner = |raw| Printed { raw, layout, depth: self.depth + 1 };
         if layout == Layout::Indented && self.depth == INDENTS_MAX {
@@ -64,7 +65,8 @@ impl Serialize for Printed<'_> {
 
 /// A JSON text without the white space outside its strings. All else stays as it is.
 pub fn without_spaces(json: &[u8]) -> Vec<u8> {
-    let (mut is_in_string, mut is_escaped) = (false, false);
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     let mut bytes = json.to_vec();
     bytes.retain(|&byte| {
         is_in_string ^= byte == b'"' && !is_escaped;

@@ -76,7 +76,8 @@ impl<'a> Raw<'a> {
 
 /// Finds the end of a group. Inner groups are only counted, and checked when they are taken.
 fn take_group<'a>(number: u32, rest: &mut &'a [u8]) -> Option<Raw<'a>> {
-    let (start, mut inner_groups) = (*rest, 0_usize);
+    let start = *rest;
+    let mut inner_groups = 0_usize;
     loop {
         let bytes = &start[..start.len() - rest.len()];
         match decode_key(rest).ok()? {

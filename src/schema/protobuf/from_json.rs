@@ -113,7 +113,8 @@ impl Encoder<'_> {
         message: &'m MessageType,
         members: ObjectMembers<'j>,
     ) -> Result<BTreeMap<u32, (&'m FieldType, &'j str)>, Mismatch> {
-        let (mut fields, mut chosen_in_oneofs) = (BTreeMap::new(), BTreeMap::new());
+        let mut fields = BTreeMap::new();
+        let mut chosen_in_oneofs = BTreeMap::new();
         for (name, json) in members {
             let field = message.field_named(&name).ok_or_else(|| unknown(message, &name))?;
             if json == "null" && !self.can_be_null(field) {

@@ -76,7 +76,8 @@ pub fn find<'a>(
 }
 
 fn path_to(types: &Types, wanted: usize) -> Vec<usize> {
-    let (mut path, mut siblings) = (Vec::new(), &types.outermost);
+    let mut path = Vec::new();
+    let mut siblings = &types.outermost;
     loop {
         // In `messages`, each message is followed by all that are nested in it.
         let index = siblings.partition_point(|at| *at <= wanted) - 1;

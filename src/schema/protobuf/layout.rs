@@ -51,7 +51,8 @@ impl Declaration<'_> {
 pub fn blocks<'a>(scope: &DeclaredItems<'a>) -> Vec<Declaration<'a>> {
     let names = scope.messages.iter().map(|message| message.name.as_str());
     let mut undeclared = Undeclared { scope, indexes: names.zip(0..).collect(), last_taken: None };
-    let (fields, extensions) = (field_blocks(&mut undeclared), extend_blocks(&mut undeclared));
+    let fields = field_blocks(&mut undeclared);
+    let extensions = extend_blocks(&mut undeclared);
 
     // Each block gets the index of a message as its place. A block that declares none stays behind
     // the field before it, or ahead of the extension after it.
@@ -61,7 +62,8 @@ pub fn blocks<'a>(scope: &DeclaredItems<'a>) -> Vec<Declaration<'a>> {
         place = block.first_declared().or(place);
         placed.push((place, block));
     }
-    let (first_extension, mut place) = (placed.len(), Some(usize::MAX));
+    let first_extension = placed.len();
+    let mut place = Some(usize::MAX);
     for block in extensions.into_iter().rev() {
         place = block.first_declared().or(place);
         placed.push((place, block));

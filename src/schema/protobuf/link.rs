@@ -58,7 +58,8 @@ pub fn link(text: &str, references: &[Referenced<'_>]) -> Result<Linked, Invalid
 impl Linker<'_> {
     /// Links a file after its imports, and returns the files that it imports publicly.
     fn add(&mut self, name: &str, source: &mut ProtoSource) -> Result<BTreeSet<String>, Invalid> {
-        let (mut visible, mut public) = (BTreeSet::new(), BTreeSet::new());
+        let mut visible = BTreeSet::new();
+        let mut public = BTreeSet::new();
         for (index, import) in (0..).zip(&source.file.imports) {
             let exports = self.import(name, import)?;
             if source.file.public_imports.contains(&index) {

@@ -63,7 +63,8 @@ pub fn interpret(file: &mut File, pool: &DescriptorPool) {
 }
 
 fn interpreted(options: &[u8], scope: &str, declared: MessageDescriptor) -> Vec<u8> {
-    let (mut result, mut left) = (Vec::new(), Vec::new());
+    let mut result = Vec::new();
+    let mut left = Vec::new();
     for field in raw_fields(options).filter(|field| field.number != AS_WRITTEN) {
         field.encode(&mut result);
     }

@@ -47,7 +47,8 @@ impl Printer<'_> {
         }
         self.wants_gap = true;
         self.option_lines(Owner::File, &file.options);
-        let (messages, extensions) = (&file.messages[..], &file.extensions[..]);
+        let messages = &file.messages[..];
+        let extensions = &file.extensions[..];
         self.scope(&DeclaredItems { name: &name, fields: &[], oneofs: &[], messages, extensions });
         file.enums.iter().for_each(|declared| self.enumeration(declared));
         file.services.iter().for_each(|service| self.service(service));
@@ -106,8 +107,8 @@ impl Printer<'_> {
             true => label_word(field.label()) + " ",
             false => String::new(),
         };
-        let (name, rest) =
-            (&field.name, format!("= {}{}", field.number, self.field_options(field)));
+        let name = &field.name;
+        let rest = format!("= {}{}", field.number, self.field_options(field));
         match member.declares.map(|at| &scope.messages[at]) {
             Some(group) if field.kind() == Type::Group => {
                 self.message(&format!("{label}group {} {rest}", group.name), scope, group);

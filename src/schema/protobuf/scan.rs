@@ -223,7 +223,8 @@ impl<'a> Scanner<'a> {
     }
 
     fn statement_after(&mut self, sign: char) -> Result<Statement, String> {
-        let (open, bytes) = (self.awaited.len(), self.scanned.text.len());
+        let open = self.awaited.len();
+        let bytes = self.scanned.text.len();
         Ok(match (self.statement, sign) {
             (Statement::RangeOptions { depth, .. }, _) if open >= depth => self.statement,
             (Statement::RangeOptions { copies, parts_before, bytes_before, .. }, _) => {

@@ -163,7 +163,8 @@ impl JsonWriter<'_> {
         if !url.is_empty() || !payload.is_empty() {
             self.key(TYPE_KEY)?;
             self.write(url)?;
-            let (types, depth) = (self.types, depth + 1);
+            let types = self.types;
+            let depth = depth + 1;
             let fits = |known: &&MessageType| check::message(types, known, payload, depth).is_ok();
             match types.message(type_name(url)).filter(fits) {
                 Some(known) if JsonForm::of(known) == JsonForm::Plain => {

@@ -90,7 +90,8 @@ impl Types {
             if index == 0 {
                 (types.outermost, types.own_count) = (outermost, types.messages.len());
             }
-            let (name, fields) = (file.package.clone(), [&[][..], &file.extensions]);
+            let name = file.package.clone();
+            let fields = [&[][..], &file.extensions];
             scopes.push(DeclaringScope { name, file, fields, enums: &file.enums });
         }
         let mut enums = HashMap::new();
@@ -120,7 +121,8 @@ impl Types {
     ) -> Vec<usize> {
         let mut indexes = Vec::new();
         for message in messages {
-            let (name, index) = (full_name(scope, &message.name), self.messages.len());
+            let name = full_name(scope, &message.name);
+            let index = self.messages.len();
             indexes.push(index);
             self.by_name.insert(name.clone(), index);
             self.messages.push(MessageType {

@@ -110,7 +110,8 @@ fn ranges(owner: &str, mut ranges: Vec<&Range>, past_end: i64) -> Result<(), Str
     ranges.sort_by_key(|range| range.start);
     let mut free_from = i64::MIN;
     for range in ranges {
-        let (start, end) = (i64::from(range.start), i64::from(range.end) + past_end);
+        let start = i64::from(range.start);
+        let end = i64::from(range.end) + past_end;
         if start < free_from || end <= start {
             return Err(format!(
                 "the range from {start} in {owner} is empty or overlaps another: correct it"

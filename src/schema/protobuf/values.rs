@@ -120,7 +120,8 @@ fn items<'a>(field: &'a FieldType, raw: Raw<'a>) -> impl Iterator<Item = Raw<'a>
 }
 
 fn value<'a>(field: &FieldType, raw: Raw<'a>) -> Value<'a> {
-    let (bits, low_bits) = (raw.bits, raw.bits as u32);
+    let bits = raw.bits;
+    let low_bits = raw.bits as u32;
     match field.kind {
         Type::Int64 | Type::Sfixed64 => Value::Signed(bits as i64),
         Type::Int32 | Type::Sfixed32 => Value::Signed((low_bits as i32).into()),

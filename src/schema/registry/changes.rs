@@ -174,7 +174,8 @@ impl RegistryState {
         let all = self.all_versions(subject);
         let left = all.iter().filter(|other| deletion == Deletion::Permanent || !other.is_deleted);
         let is_whole = left.count() == versions.len();
-        let (mut records, mut highest_id) = (Vec::new(), 0_u32);
+        let mut records = Vec::new();
+        let mut highest_id = 0_u32;
         match (deletion, versions) {
             (Deletion::Soft, [one]) => {
                 records.push(RecordToAppend::schema(subject, one.number, &one.stored, true))

@@ -198,7 +198,8 @@ impl Content {
 
 fn texts_of_rule(rule: &Value) -> Vec<&str> {
     let text = |name: &str| rule[name].as_str();
-    let (kind, mode) = (text("kind").or(Some("TRANSFORM")), text("mode").or(Some("WRITEREAD")));
+    let kind = text("kind").or(Some("TRANSFORM"));
+    let mode = text("mode").or(Some("WRITEREAD"));
     let head = [text("name"), text("doc"), kind, mode, text("type")];
     let tags =
         BTreeSet::from_iter(rule["tags"].as_array().into_iter().flatten().map(Value::as_str));

@@ -77,7 +77,8 @@ impl Registry {
         let lock = || self.index.lock().unwrap_or_else(PoisonError::into_inner);
         let mut bytes = 0;
         while bytes < REGISTRY_INDEX_STEP_BYTES {
-            let (mut index, state) = (lock(), self.state());
+            let mut index = lock();
+            let state = self.state();
             if index.serials.len() > 2 * state.by_serial.len() {
                 index.serials.retain(|(_, serial)| state.by_serial.contains_key(serial));
             }

@@ -37,7 +37,8 @@ impl Sources {
         seen: &mut BTreeSet<(&'a str, u64)>,
     ) -> Result<(), Invalid> {
         for reference in &content.references {
-            let (to, number) = (subject::resolve(context, &reference.subject), reference.version);
+            let to = subject::resolve(context, &reference.subject);
+            let number = reference.version;
             let version = state.at(&to, number).ok_or_else(|| {
                 Invalid(format!(
                     "it refers to version {number} of the subject '{to:.320}', which doesn't \

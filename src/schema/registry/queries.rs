@@ -133,7 +133,8 @@ impl RegistryState {
         &'a self,
         stored: &StoredSchema,
     ) -> impl Iterator<Item = &'a Version> + use<'a> {
-        let (id, context) = (stored.id, self.context_of(stored));
+        let id = stored.id;
+        let context = self.context_of(stored);
         let context = context.and_then(|name| self.contexts.get(name));
         let places = context.into_iter().flat_map(move |context| context.places(id));
         places.filter_map(|(subject, number)| self.at(subject, *number))
@@ -162,7 +163,8 @@ impl RegistryState {
         &'a self,
         versions: impl IntoIterator<Item = &'a Version>,
     ) -> BTreeSet<Arc<str>> {
-        let (mut open, mut seen) = (Vec::from_iter(versions), BTreeSet::new());
+        let mut open = Vec::from_iter(versions);
+        let mut seen = BTreeSet::new();
         while let Some(version) = open.pop() {
             if seen.insert((&version.subject, version.number)) {
                 open.extend(self.referrers(version));

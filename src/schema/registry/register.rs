@@ -409,16 +409,19 @@ impl Registry {
         version: &Version,
         view: &View,
     ) -> Vec<String> {
-        let (number, old) = (version.number, &version.stored);
+        let number = version.number;
+        let old = &version.stored;
         let cure = "use another subject, or set the level NONE for this one change";
         if old.content.format != view.content.format {
-            let (old, new) = (old.content.format_name(), view.content.format_name());
+            let old = old.content.format_name();
+            let new = view.content.format_name();
             return vec![format!(
                 "Version {number} is {old}, and the new schema is {new}: {cure}."
             )];
         }
         let level = view.config.compatibility_level.unwrap_or_default();
-        let (policy, mut sentences) = (view.config.policy(), Vec::new());
+        let policy = view.config.policy();
+        let mut sentences = Vec::new();
         let directions = [(true, level.is_backward()), (false, level.is_forward())];
         for (is_reader, _) in directions.into_iter().filter(|(_, is_asked)| *is_asked) {
             let key = (old.serial, is_reader, policy.is_lenient);
@@ -482,7 +485,8 @@ fn check_mode(proposal: &Proposal, view: &View) -> Result<(), RegistryRefusal> {
 /// would otherwise stop encrypting a field as soon as a serializer registers a schema.
 fn inherit(view: &mut View) {
     let Some(latest) = view.versions.iter().rfind(|version| !version.is_deleted) else { return };
-    let (new, old) = (&mut view.content, &latest.stored.content);
+    let new = &mut view.content;
+    let old = &latest.stored.content;
     if let (None, Some(mut metadata)) = (&new.metadata, old.metadata.clone()) {
         metadata.properties.remove(VERSION_PROPERTY);
         new.metadata = Some(metadata).filter(|metadata| **metadata != Metadata::default());

@@ -29,7 +29,8 @@ pub fn join<'a>(context: &str, name: &'a str) -> Cow<'a, str> {
 
 /// The name as it is stored, for one that was written in `context`. A name may have its own.
 pub fn resolve<'a>(context: &str, name: &'a str) -> Cow<'a, str> {
-    let (mut context, mut name) = (context, name);
+    let mut context = context;
+    let mut name = name;
     // The default context isn't written, so another one behind it would count when it is read.
     while name.starts_with(":.") {
         (context, name) = split(name);

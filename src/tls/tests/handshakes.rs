@@ -13,9 +13,10 @@ fn cheap_steps(
 ) -> Vec<bool> {
     let kx_groups = vec![if lacks_key_exchange { SECP384R1 } else { X25519 }];
     let configs = Configs::new(offering(suite), CryptoProvider { kx_groups, ..offering(suite) });
-    let (mut client, mut server) =
-        (configs.own_client(), configs.own_server(asks_for_certificates));
-    let (mut steps, mut reply) = (Vec::new(), Vec::new());
+    let mut client = configs.own_client();
+    let mut server = configs.own_server(asks_for_certificates);
+    let mut steps = Vec::new();
+    let mut reply = Vec::new();
     while steps.len() < 5 {
         let mut wire = Vec::new();
         client.step(&std::mem::take(&mut reply), &mut wire).unwrap();
@@ -91,7 +92,8 @@ fn few_records_are_skipped_as_early_data() {
         configs.server.max_early_data_size = 1000;
         configs.connect(true, 1000, &[]);
         configs.server.max_early_data_size = 0;
-        let (mut client, mut server) = (configs.other_client(), configs.own_server(false));
+        let mut client = configs.other_client();
+        let mut server = configs.own_server(false);
         server.step(&client.send(&[]), &mut Vec::new()).unwrap();
         let record = [vec![23, 3, 3, 0, bytes], vec![0; bytes.into()]].concat();
         let skipped = (0..1000).take_while(|_| server.step(&record, &mut Vec::new()).is_ok());
@@ -104,7 +106,8 @@ fn few_records_are_skipped_as_early_data() {
 fn a_refused_client_gets_an_alert() {
     let [tls13, tls12] = both_versions();
     let configs = Configs::new(offering(tls13), offering(tls12));
-    let (mut client, mut reply) = (configs.other_client(), Vec::new());
+    let mut client = configs.other_client();
+    let mut reply = Vec::new();
     let error = configs.own_server(false).step(&client.send(&[]), &mut reply).unwrap_err();
     assert!(error.to_string().contains("it must offer TLS 1.2 or 1.3"), "{error}");
     assert!(matches!(client.receive(&reply), Err(rustls::Error::AlertReceived(_))));

@@ -67,7 +67,8 @@ impl Configs {
     /// Does a handshake in which this side gets its bytes in pieces of this size. `early` is data
     /// that a client of the other kind sends as soon as it may.
     fn connect(&self, is_server: bool, piece: usize, early: &[u8]) -> (Session, Other) {
-        let (mut client, mut server) = (self.own_client(), self.own_server(false));
+        let mut client = self.own_client();
+        let mut server = self.own_server(false);
         let mut other = match is_server {
             true => self.other_client(),
             false => Other::new(ServerConnection::new(self.server.clone().into()).unwrap().into()),
@@ -168,7 +169,8 @@ fn receive_in(
     piece_bytes: usize,
     room_bytes: usize,
 ) -> (Vec<u8>, ReadEnd) {
-    let (mut plain, mut into) = (Vec::new(), vec![0; room_bytes]);
+    let mut plain = Vec::new();
+    let mut into = vec![0; room_bytes];
     let mut socket = |room: &mut [u8]| match wire.is_empty() {
         true => Err(io::Error::from(ErrorKind::WouldBlock)),
         false => (&mut wire).take(piece_bytes as u64).read(room),

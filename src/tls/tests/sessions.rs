@@ -64,7 +64,8 @@ impl Write for NarrowSocket {
 #[test]
 fn short_pieces_are_joined_into_records_which_wait_for_the_socket() {
     let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
-    let (plain, mut socket) = (pattern(300_000), NarrowSocket(Vec::new(), false));
+    let plain = pattern(300_000);
+    let mut socket = NarrowSocket(Vec::new(), false);
     let taken = session.write(&plain.chunks(1234).map(IoSlice::new).collect::<Vec<_>>()).unwrap();
     let sealed = session.unsent();
     while session.send(&mut socket).is_err() {
@@ -78,7 +79,8 @@ fn short_pieces_are_joined_into_records_which_wait_for_the_socket() {
 #[test]
 fn one_read_takes_a_large_response_whole() {
     let (mut session, mut other) = Configs::of(both_versions()[0]).connect(false, 1000, &[]);
-    let (plain, mut into) = (pattern(1 << 20), vec![0; 2 << 20]);
+    let plain = pattern(1 << 20);
+    let mut into = vec![0; 2 << 20];
     let wire = other.send(&plain);
     let mut socket = &wire[..];
     let read = session.read(&mut into, |room| socket.read(room)).unwrap();
@@ -133,7 +135,8 @@ fn both_sides_change_their_keys_long_before_java_would_ask() {
 
 #[test]
 fn one_read_brings_few_new_keys_unless_they_are_used() {
-    let (few, enough) = (TLS_KEY_UPDATES_IN_A_READ_MAX, TLS_DATA_BYTES_PER_KEY_MIN);
+    let few = TLS_KEY_UPDATES_IN_A_READ_MAX;
+    let enough = TLS_DATA_BYTES_PER_KEY_MIN;
     for (keys, bytes, is_taken) in [(few, 1, true), (few + 1, 1, false), (200, enough, true)] {
         let (mut session, mut other) = Configs::of(both_versions()[0]).connect(true, 1000, &[]);
         let with_new_key = |_| {
@@ -264,7 +267,8 @@ fn outcome(records: &[TlsRecord<'_>]) -> String {
     let mut sealer = suite.tls13().unwrap().aead_alg.encrypter(key, iv);
     let all = [records, &[(ApplicationData, &b"data"[..])]].concat();
     let sealed = (first..).zip(all).flat_map(|(number, (typ, plain))| {
-        let (version, payload) = (ProtocolVersion::TLSv1_2, plain.into());
+        let version = ProtocolVersion::TLSv1_2;
+        let payload = plain.into();
         sealer.encrypt(OutboundPlainMessage { typ, version, payload }, number).unwrap().encode()
     });
     match receive(&mut session, &sealed.collect::<Vec<u8>>()) {

@@ -16,7 +16,8 @@ fn connected() -> (ClientStream, Other, TcpStream) {
     let mut socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     setsockopt(&socket, sockopt::RcvBuf, &4096).unwrap();
     let configs = Configs::of(both_versions()[0]);
-    let (mut other, handshake) = (configs.other_client(), configs.own_server(false));
+    let mut other = configs.other_client();
+    let handshake = configs.own_server(false);
     let own = thread::spawn(move || ClientStream::accept(listener.accept()?.0, handshake));
     other.0.complete_io(&mut socket).unwrap();
     (own.join().unwrap().unwrap(), other, socket)

@@ -116,7 +116,8 @@ fn pipelined_writes_count_for_their_own_client_and_topic_also_if_it_is_cut_off()
 #[test]
 fn each_kind_of_write_counts_and_a_refused_one_does_not() {
     let node = &mut start();
-    let (client, id) = (node.connect(PLAINTEXT), node.topic_id("a"));
+    let client = node.connect(PLAINTEXT);
+    let id = node.topic_id("a");
     let batch = write(node, client, &["a"], 10);
     node.ask(client, 13, &with_ids(produce(&["a"], 10), &[id]));
     node.cluster.send_on(client, 9, &produce(&["a"], 10).with_acks(0));
@@ -140,7 +141,8 @@ fn consumers_of_all_kinds_are_listed_also_before_their_first_record() {
         let client = node.client(user);
         node.ask(client, 12, &request);
     }
-    let (by_id, worker) = (node.client("by-id"), node.client("worker"));
+    let by_id = node.client("by-id");
+    let worker = node.client("worker");
     node.ask(worker, 1, &beat("workers", "member", 0, &["a", "b"]));
     node.pass(100);
     let mut request = share_fetch("workers", "member", (ids[0], 0));
@@ -253,8 +255,9 @@ fn ten_thousand_connections_come_in_pages_and_none_is_missed_that_closes_meanwhi
     let all = Vec::from_iter((0..COUNT).map(|number| node.client(&format!("user-{number}"))));
     all.iter().for_each(|client| _ = node.cluster.send_on(*client, 9, &produce(&["a"], 1)));
     node.pass(100);
-    let (mut wanted, mut users, mut closing) =
-        (of_topic("a"), BTreeSet::new(), all.chunks(50).rev());
+    let mut wanted = of_topic("a");
+    let mut users = BTreeSet::new();
+    let mut closing = all.chunks(50).rev();
     loop {
         let ClientPage { clients, next, .. } = page(node, "root", &wanted);
         assert!(clients.len() <= CLIENTS_PAGE_ITEMS);

@@ -133,8 +133,11 @@ fn topic_cases(api: &str, v: i16, id: Uuid) -> Option<Vec<Case>> {
 }
 
 fn group_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
-    let (read, describe, delete) = ((READ, Group(G)), (DESCRIBE, Group(G)), (DELETE, Group(G)));
-    let (read_topic, describe_topic) = ((READ, Topic(T)), (DESCRIBE, Topic(T)));
+    let read = (READ, Group(G));
+    let describe = (DESCRIBE, Group(G));
+    let delete = (DELETE, Group(G));
+    let read_topic = (READ, Topic(T));
+    let describe_topic = (DESCRIBE, Topic(T));
     Some(match api {
         "OffsetCommit" => case(v.min(9), &[read, read_topic], commit(G, &[T], 2)).by_id_in(v, id),
         "OffsetFetch" => {
@@ -178,8 +181,10 @@ fn share_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
             ..self::case(R::VERSIONS.max, rights, request)
         }
     }
-    let (read, describe) = ((READ, Group(SHARED)), (DESCRIBE, Group(SHARED)));
-    let (read_topic, describe_topic) = ((READ, Topic(T)), (DESCRIBE, Topic(T)));
+    let read = (READ, Group(SHARED));
+    let describe = (DESCRIBE, Group(SHARED));
+    let read_topic = (READ, Topic(T));
+    let describe_topic = (DESCRIBE, Topic(T));
     Some(match api {
         "ShareGroupHeartbeat" => case(v, &[read, describe_topic], beat(SHARED, "second", 0, &[T])),
         "ShareGroupDescribe" => case(v, &[describe, describe_topic], describe_share_group(SHARED)),
@@ -202,9 +207,11 @@ fn share_case(api: &str, v: i16, id: Uuid) -> Option<Case> {
 
 /// The requests that name a transactional id, or ask about transactions.
 fn transaction_cases(api: &str, v: i16, id: Uuid, open: &Producer) -> Vec<Case> {
-    let (write, describe) = ((WRITE, Transaction(REFUND)), (DESCRIBE, Transaction(REFUND)));
-    let (write_topic, read_topic, read_group) =
-        ((WRITE, Topic(T)), (READ, Topic(T)), (READ, Group(G)));
+    let write = (WRITE, Transaction(REFUND));
+    let describe = (DESCRIBE, Transaction(REFUND));
+    let write_topic = (WRITE, Topic(T));
+    let read_topic = (READ, Topic(T));
+    let read_group = (READ, Group(G));
     vec![match api {
         "FindCoordinator" if v > 0 => {
             case(v, &[describe], find_coordinator(v, REFUND).with_key_type(1))
@@ -250,7 +257,8 @@ fn config_cases(api: &str, v: i16) -> Option<Vec<Case>> {
 }
 
 fn cluster_case(api: &str, v: i16) -> Option<Case> {
-    let (describe, alter) = (&[(DESCRIBE, Cluster)], &[(ALTER, Cluster)]);
+    let describe = &[(DESCRIBE, Cluster)];
+    let alter = &[(ALTER, Cluster)];
     Some(match api {
         "ApiVersions" => case(v, &[], api_versions(v)),
         "SaslHandshake" => case(v, &[], handshake(SHA_256)).tolerating(ILLEGAL_SASL_STATE),
@@ -335,7 +343,8 @@ fn check_denied(node: &mut Node, case: &Case, user: &str, on: On) -> Result<(), 
         Cluster | On::Broker(_) => (CLUSTER_DENIED, None),
         Transaction(name) => (TRANSACTION_DENIED, Some(name)),
     };
-    let (mut codes, answer) = (errors(&answer), format!("{answer:?}"));
+    let mut codes = errors(&answer);
+    let answer = format!("{answer:?}");
     codes.dedup();
     if codes != Vec::from_iter(Some(case.denial.unwrap_or(code)).filter(|code| *code != 0)) {
         return Err(format!("the errors are {codes:?}: {answer}"));

@@ -22,7 +22,8 @@ fn node() -> Node {
 #[test]
 fn each_request_of_a_session_needs_the_rights_for_all_its_partitions() {
     let mut node = node();
-    let (ann, far) = (node.client("ann"), "192.0.2.99");
+    let ann = node.client("ann");
+    let far = "192.0.2.99";
     let from_far = node.open(0, SSL, far, Some(TlsPeer::User("ann".into())));
     node.grant(&[deny("ann", READ, Topic("t")).with_host(text(far))]);
     let id = node.ask(ann, 12, &in_session(0, 0, &[(0, 0)])).session_id;
@@ -44,7 +45,8 @@ fn each_request_of_a_session_needs_the_rights_for_all_its_partitions() {
 #[test]
 fn another_principal_can_neither_use_nor_close_a_session() {
     let mut node = node();
-    let (ann, root) = (node.client("ann"), node.client("root"));
+    let ann = node.client("ann");
+    let root = node.client("root");
     let id = node.ask(ann, 12, &in_session(0, 0, &[(0, 0)])).session_id;
     for epoch in [1, 2] {
         let response = node.ask(root, 12, &in_session(id, epoch, &[]));

@@ -23,7 +23,8 @@ const GROUP: RaftGroupId = RaftGroupId(0);
 const PLACE: JournalPlace = JournalPlace { group: GROUP, at: Position(4096), previous_crc: None };
 
 fn peer_frame(serial: u32, request: &Request) -> Vec<u8> {
-    let (mut payload, mut frame) = (Vec::new(), Vec::new());
+    let mut payload = Vec::new();
+    let mut frame = Vec::new();
     request.encode(&mut payload);
     duplex::put(&mut frame, FrameKind::Request, Serial::new(serial), &payload);
     frame

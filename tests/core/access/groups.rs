@@ -126,7 +126,8 @@ impl Member {
 #[test]
 fn a_regular_expression_matches_only_topics_that_the_member_may_describe() {
     let mut node = two_groups();
-    let (orders, mut ann) = (node.topic_id("orders"), Member::new("ann"));
+    let orders = node.topic_id("orders");
+    let mut ann = Member::new("ann");
     assert_eq!(ann.run(&mut node), [orders]);
     node.must(&create_topics(&["salary"], 1));
     assert_eq!(ann.run(&mut node), [orders], "after a topic was created");

@@ -65,7 +65,8 @@ fn assignment(topics: &[&str], user_data: Option<&'static str>, version: i16) ->
 
 /// Gives a classic group one member with this subscription and this assignment.
 fn form(node: &mut Node, group: &str, protocol_type: &str, [metadata, assigned]: [Bytes; 2]) {
-    let (root, mut request) = (node.client("root"), join(group));
+    let root = node.client("root");
+    let mut request = join(group);
     (request.protocol_type, request.protocols[0].metadata) = (text(protocol_type), metadata);
     (request.session_timeout_ms, request.rebalance_timeout_ms) = (600_000, 600_000);
     let joined = node.ask(root, 3, &request);
@@ -90,7 +91,8 @@ fn the_members_of_a_classic_group_are_told_without_hidden_topics() {
             [subscription(topics, data, version), assignment(topics, data, version)]
         };
         // The sticky assignors keep the names of topics in their own data.
-        let (group, sent) = (format!("v{version}"), bytes(&BOTH, Some("hidden")));
+        let group = format!("v{version}");
+        let sent = bytes(&BOTH, Some("hidden"));
         form(node, &group, "consumer", sent.clone());
         assert_eq!(member_as(node, "root", &group), sent);
         assert_eq!(member_as(node, "ann", &group), bytes(&["orders"], None), "{version}");
@@ -138,7 +140,8 @@ fn the_list_of_moves_leaves_hidden_topics_out() {
 fn the_settings_for_dead_letters_name_no_hidden_topic() {
     let node = &mut start();
     for topic in ["orders", "hidden"] {
-        let (root, partition) = (node.client("root"), (node.topic_id(topic), 0));
+        let root = node.client("root");
+        let partition = (node.topic_id(topic), 0);
         node.pass(1100);
         node.ask(root, 1, &beat("workers", "member", 0, &[topic]));
         node.pass(100);
@@ -147,7 +150,8 @@ fn the_settings_for_dead_letters_name_no_hidden_topic() {
         node.ask(root, 1, &reject);
         node.pass(100);
     }
-    let (letters, group) = (Topic("dlq.workers"), Group("workers"));
+    let letters = Topic("dlq.workers");
+    let group = Group("workers");
     node.must(&set(letters, SOURCES, "hidden"));
     node.grant(&[allow("ann", ALTER_CONFIGS, letters)]);
     let value = |node: &mut Node, user, on, name: &str| {

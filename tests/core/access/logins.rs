@@ -16,7 +16,8 @@ use hutong_testkit::{decode, errors, frame, with_length};
 fn each_mechanism_gives_the_rights_of_its_user() {
     let mut node = Node::guarded();
     // SCRAM escapes this name. No client normalizes a password, which would change this one.
-    let (user, password) = ("a=b,ü", "\u{2168} pass,word=");
+    let user = "a=b,ü";
+    let password = "\u{2168} pass,word=";
     node.must(&put_user(user, SHA_256, password));
     node.must(&put_user(user, SHA_512, password));
     node.grant(&[user, "bob"].map(|user| allow(user, WRITE, Topic("orders"))));
@@ -247,8 +248,10 @@ fn a_request_behind_a_login_waits_for_its_result() {
 #[test]
 fn a_login_has_ten_seconds_however_busy_the_client_is() {
     let mut node = Node::start().with_ann();
-    let (silent, slow) = (node.connect(SASL_PLAINTEXT), node.connect(SASL_SSL));
-    let (known, open) = (node.session(SHA_256, "ann", PASSWORD).unwrap(), node.connect(PLAINTEXT));
+    let silent = node.connect(SASL_PLAINTEXT);
+    let slow = node.connect(SASL_SSL);
+    let known = node.session(SHA_256, "ann", PASSWORD).unwrap();
+    let open = node.connect(PLAINTEXT);
     node.pass(9900);
     node.ask(slow, 0, &ApiVersionsRequest::default());
     node.ask(slow, 1, &handshake(SHA_256));

@@ -120,7 +120,8 @@ fn a_producer_is_answered_at_once_and_then_not_heard_for_the_time_that_it_is_tol
     for (version, bytes, expected) in [(3, 30_000, 2000..3100), (11, 900_000, 30_000..30_001)] {
         let mut node = node_of(1);
         node.must(&quota("user=ann", PRODUCED, 10_000.0));
-        let (ann, start) = (node.client("ann"), node.cluster.clocks().time);
+        let ann = node.client("ann");
+        let start = node.cluster.clocks().time;
         let answer = node.ask(ann, version, &produce(&["orders"], bytes));
         assert!(
             errors(&answer).is_empty() && expected.contains(&answer.throttle_time_ms),
@@ -176,7 +177,8 @@ fn a_consumer_gets_its_rate_and_no_records_on_a_new_connection_while_in_debt() {
 fn shards_only_talk_about_quotas_that_are_in_use() {
     let mut node = node_of(2);
     let messages = |node: &mut Node| {
-        let (bob, before) = ([producer(node, "bob", 1)], node.cluster.shard_messages);
+        let bob = [producer(node, "bob", 1)];
+        let before = node.cluster.shard_messages;
         rates(node, &bob);
         node.cluster.shard_messages - before
     };
@@ -323,7 +325,9 @@ fn quotas_are_described_by_filters() {
         part._match = name.map(text);
         DescribeClientQuotasRequest::default().with_components(vec![part])
     };
-    let (exact, default, any) = (0, 1, 2);
+    let exact = 0;
+    let default = 1;
+    let any = 2;
     for (request, expected) in [
         (filter("user", exact, Some("ann")), &[1, 3][..]),
         (filter("user", exact, Some("ann")).with_strict(true), &[1]),

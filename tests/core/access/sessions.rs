@@ -12,7 +12,8 @@ use hutong_testkit::{decode, errors, frame};
 
 /// A node whose sessions last for a minute.
 fn forgetful() -> Node {
-    let (listener, minute) = (usize::from(SASL_SSL.0), Some(Duration::from_secs(60)));
+    let listener = usize::from(SASL_SSL.0);
+    let minute = Some(Duration::from_secs(60));
     Node::start_with(|config| config.access.listeners[listener].session_max = minute).with_ann()
 }
 
@@ -26,7 +27,8 @@ fn a_session_lasts_as_long_as_it_is_renewed() {
     ] {
         let mut node = forgetful();
         node.must(&create_topics(&["orders"], 1));
-        let (client, record) = (node.connect(SASL_SSL), produce(&["orders"], 10));
+        let client = node.connect(SASL_SSL);
+        let record = produce(&["orders"], 10);
         for _ in 0..3 {
             assert_eq!(node.log_in(client, mechanism, "ann", secret), Some(lifetime));
             node.pass(lifetime as u64 - 1);
@@ -120,8 +122,8 @@ fn a_deleted_user_loses_its_connections_on_every_shard() {
     let here = node.session(PLAIN, "ann", PASSWORD).unwrap();
     let there = node.open(1, SASL_PLAINTEXT, HOST, None);
     node.log_in(there, SHA_256, "ann", PASSWORD).unwrap();
-    let (by_token, by_certificate) =
-        (node.session(OAUTH, "bob", "bob.60").unwrap(), node.client("bob"));
+    let by_token = node.session(OAUTH, "bob", "bob.60").unwrap();
+    let by_certificate = node.client("bob");
     node.must(&delete_user("ann", SHA_256));
     assert!(node.cluster.socket(here).closed && node.cluster.socket(there).closed);
     assert!(node.session(PLAIN, "ann", PASSWORD).is_none());
@@ -132,7 +134,8 @@ fn a_deleted_user_loses_its_connections_on_every_shard() {
 fn a_login_fails_if_its_password_ends_while_it_is_under_way() {
     for change in [delete_user("ann", SHA_256), put_user("ann", SHA_256, "another")] {
         let mut node = Node::start().with_ann();
-        let ((scram, challenge), plain) = (node.challenged("ann"), node.shaken(PLAIN));
+        let (scram, challenge) = node.challenged("ann");
+        let plain = node.shaken(PLAIN);
         node.cluster.held_checks = Some(Vec::new());
         node.send(plain, &frame(2, &token(format!("\0ann\0{PASSWORD}"))));
         node.cluster.run_until_idle();

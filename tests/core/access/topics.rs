@@ -38,7 +38,8 @@ fn the_allowed_part_of_a_request_is_done_and_the_rest_is_not() {
         node.grant(&[allow("ann", ALL, Topic("orders")), allow("ann", ALL, Group("g"))]);
         node.must(&commit("g", &["hidden"], 1));
         let hidden = |node: &mut Node| {
-            let (root, topic) = (node.client("root"), &["hidden"]);
+            let root = node.client("root");
+            let topic = &["hidden"];
             let offset = node.ask(root, 7, &committed(7, "g", Some(topic)));
             (node.ask(root, 12, &fetch(topic)), node.must(&metadata(topic)), offset)
         };
@@ -84,7 +85,8 @@ fn lists_of_all_topics_leave_out_the_forbidden_ones_and_so_does_the_cursor() {
 #[test]
 fn an_id_does_not_give_away_the_name_of_its_topic() {
     let mut node = Node::guarded();
-    let (hidden, unknown) = (node.topic_id("hidden"), Uuid::from_u128(7));
+    let hidden = node.topic_id("hidden");
+    let unknown = Uuid::from_u128(7);
     let delete = |id| {
         let topic = delete_topics_request::DeleteTopicState::default().with_topic_id(id);
         delete_topics(6, &[]).with_topics(vec![topic])
@@ -132,7 +134,8 @@ fn records_for_an_id_need_the_right_on_the_name_of_its_topic() {
 fn an_allowed_name_does_not_open_a_forbidden_id() {
     let mut node = Node::guarded();
     node.grant(&[allow("ann", ALL, Topic("orders"))]);
-    let (mut describe, mut delete) = (metadata(&["orders"]), delete_topics(6, &["orders"]));
+    let mut describe = metadata(&["orders"]);
+    let mut delete = delete_topics(6, &["orders"]);
     describe.topics.as_mut().unwrap()[0].topic_id = node.topic_id("hidden");
     delete.topics[0].topic_id = node.topic_id("hidden");
     let answers = (node.ask_as("ann", &describe), node.ask_as("ann", &delete));
@@ -305,8 +308,8 @@ fn a_mirror_must_be_allowed_to_write_and_to_alter_the_settings() {
     use hutong_protocol::model::MIRROR_SOURCE;
     let mut node = Node::guarded();
     node.must(&create_topic("copy", 1, 1, &[(MIRROR_SOURCE, "elsewhere")]));
-    let (mut request, mut copied_range) =
-        (produce(&["copy"], 1).with_acks(MIRROR_ACKS), CopiedRange::new(0, 0));
+    let mut request = produce(&["copy"], 1).with_acks(MIRROR_ACKS);
+    let mut copied_range = CopiedRange::new(0, 0);
     copied_range.add_marker(4, 0);
     request.topic_data[0].partition_data[0].records = Some(copied_range.finish());
     for (user, right, end) in
@@ -343,9 +346,10 @@ fn the_fields_of_a_mirror_need_their_rights() {
         state_snapshot: StateSnapshot::at(0),
     }]);
     let write = kafka::ShareAcknowledgeRequest::default().with_group_id(Some(text("g")));
-    let (write, ann) = (write.with_unknown_tagged_fields(field(imports)), node.client("ann"));
-    let (group, topic) =
-        (ErrorCode::GROUP_AUTHORIZATION_FAILED, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    let write = write.with_unknown_tagged_fields(field(imports));
+    let ann = node.client("ann");
+    let group = ErrorCode::GROUP_AUTHORIZATION_FAILED;
+    let topic = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     for (right, on, expected) in [
         (WRITE, Topic("other"), (Some(group), group)),
         (READ, Group("g"), (Some(topic), topic)),

@@ -18,7 +18,8 @@ const NOT_ATTEMPTED: i16 = 55;
 
 /// Opens a transaction with one record in each topic. It may take offsets of the group.
 pub fn begin(node: &mut Node, topics: &[&'static str], group: &str) -> Producer {
-    let (given, mut open) = (node.must(&init(REFUND)), Producer::new(REFUND, Protocol::V1));
+    let given = node.must(&init(REFUND));
+    let mut open = Producer::new(REFUND, Protocol::V1);
     open.go_on_as(given.producer_id.0, given.producer_epoch);
     node.must(&open.add_request(&Vec::from_iter(topics.iter().map(|topic| (*topic, 0)))));
     node.must(&open.add_offsets_request(group));

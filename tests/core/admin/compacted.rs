@@ -72,7 +72,8 @@ fn records_without_a_key_are_refused_and_named() {
     let broker = &mut Node::plain();
     create_with(broker, &[(POLICY, "compact,delete"), ("hutong.check.compressed", "false")]);
     for is_compressed in [false, true] {
-        let (bad, good) = (batch(&[70, 72, 133, 134], is_compressed), batch(&[], is_compressed));
+        let bad = batch(&[70, 72, 133, 134], is_compressed);
+        let good = batch(&[], is_compressed);
         for version in 7..=11 {
             let named = if version >= 8 { vec![70, 72, 133] } else { vec![] };
             let expected = [(ErrorCode::INVALID_RECORD, named), (ErrorCode::NONE, vec![])];
@@ -87,7 +88,8 @@ fn records_without_a_key_are_refused_and_named() {
 fn a_topic_changes_its_policy_at_any_time() {
     let broker = &mut Node::plain();
     create_with(broker, &[]);
-    let (none, invalid) = (ErrorCode::NONE, ErrorCode::INVALID_RECORD);
+    let none = ErrorCode::NONE;
+    let invalid = ErrorCode::INVALID_RECORD;
     for (operation, value, policy, keyless, deletion) in [
         (APPEND, "compact", "delete,compact", invalid, none),
         (SUBTRACT, "delete", "compact", invalid, ErrorCode::POLICY_VIOLATION),
@@ -108,7 +110,8 @@ fn a_topic_changes_its_policy_at_any_time() {
 #[test]
 fn the_shortest_lag_must_not_be_above_the_longest() {
     let broker = &mut Node::plain();
-    let (none, invalid) = (ErrorCode::NONE, ErrorCode::INVALID_CONFIG);
+    let none = ErrorCode::NONE;
+    let invalid = ErrorCode::INVALID_CONFIG;
     assert_eq!(create_with(broker, &[(MIN_LAG, "6"), (MAX_LAG, "5")]).error_code, invalid.code());
     assert_eq!(create_with(broker, &[(MIN_LAG, "5"), (MAX_LAG, "5")]).error_code, 0);
     assert_eq!(change(broker, T, SET, MIN_LAG, "6"), invalid);

@@ -130,7 +130,8 @@ fn settings_that_mean_nothing_here_are_in_nobodys_way() {
     assert_eq!(change(broker, t, SET, "no.such.setting", "1"), ErrorCode::INVALID_CONFIG);
 
     let described = describe(broker, Topic("t"));
-    let (set, default) = (1, 5);
+    let set = 1;
+    let default = 5;
     let week = "604800000".to_owned();
     assert_eq!(synonyms(&described, "retention.ms"), [(set, "6".to_owned()), (default, week)]);
     for (name, value, by_default) in

@@ -20,7 +20,8 @@ fn epoch(cluster: &mut Cluster) -> i32 {
 
 /// Lets another node lead the partition of `t`.
 fn elect(cluster: &mut Cluster) {
-    let (group, from) = (cluster.group_of(("t", 0)), cluster.leader_of(("t", 0)));
+    let group = cluster.group_of(("t", 0));
+    let from = cluster.leader_of(("t", 0));
     let to = (from + 1) % 3;
     cluster
         .change(0, LayoutChange::Transfer { group, to: NodeId(to as u32) })
@@ -32,7 +33,8 @@ fn elect(cluster: &mut Cluster) {
 /// Deletes `t` after some elections, and creates it in another group. Returns both epochs.
 fn replace(cluster: &mut Cluster, filler: &str) -> (i32, i32) {
     (0..3).for_each(|_| elect(cluster));
-    let (group, before) = (cluster.group_of(("t", 0)), epoch(cluster));
+    let group = cluster.group_of(("t", 0));
+    let before = epoch(cluster);
     cluster.delete_topic(1, "t");
     cluster.run_ms(100);
     create(cluster, filler, 1, -1);
@@ -69,7 +71,8 @@ fn all_requests_and_all_batches_have_the_epochs_of_metadata() {
     producer.commit(cluster);
     cluster.run_ms(500);
     elect(cluster);
-    let (leader, second) = (cluster.leader_of(("t", 0)), epoch(cluster));
+    let leader = cluster.leader_of(("t", 0));
+    let second = epoch(cluster);
     let produce = produce_request(record_batch::BatchProducer::NONE, b"b", "t", -1);
     cluster.call(leader, 11, &produce);
 

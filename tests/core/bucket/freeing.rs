@@ -24,7 +24,8 @@ fn trap_a_tiered_topic_frees_the_files_that_it_shares_with_a_local_one() {
         cluster.run_coarsely_ms(60_000);
         assert!(local_start(cluster) > 100 * tiered_records - 30);
         // A file is written anew once less than half of it counts.
-        let (used, live) = (dense_bytes(cluster, 0), 100 * local as usize * BATCH_BYTES);
+        let used = dense_bytes(cluster, 0);
+        let live = 100 * local as usize * BATCH_BYTES;
         assert!(used <= 2 * live, "{used} bytes for {live}");
         assert_has(cluster, ("local", 0), 0..100 * local);
         assert_has(cluster, T, 0..100 * tiered_records);

@@ -52,7 +52,8 @@ fn a_bucket_that_was_emptied_unnoticed_gets_all_again_before_any_disk_is_freed()
 #[test]
 fn a_pack_that_one_check_misses_is_not_lost_but_frees_no_disk() {
     let cluster = &mut in_both(1);
-    let (checks, before) = (cluster.bucket.checks, dense_bytes(cluster, 0));
+    let checks = cluster.bucket.checks;
+    let before = dense_bytes(cluster, 0);
     let objects = std::mem::take(&mut cluster.bucket.objects);
     cluster.configure(Some("t"), BRIEF.0, BRIEF.1);
     for _ in 0..600 {

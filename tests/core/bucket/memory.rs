@@ -19,12 +19,14 @@ fn resident_bytes() -> f64 {
 #[test]
 #[ignore = "a measurement"]
 fn measure_ten_million_packed_blocks() {
-    let (mut store, mut list, before) =
-        (PackStore::default(), PackList::default(), resident_bytes());
+    let mut store = PackStore::default();
+    let mut list = PackList::default();
+    let before = resident_bytes();
     let name = |number| ObjectName { owner: 1, group: RaftGroupId(0), token: 2, number };
     let packs = 10_000_000 / 32;
     for nth in 0..packs {
-        let (first, file) = (Offset(nth), DenseId(store.next));
+        let first = Offset(nth);
+        let file = DenseId(store.next);
         let next = Offset(nth + 1);
         let block = Block { first, next, max_timestamp: nth, at: 0, bytes: BLOCK_BYTES, file };
         let pack = Pack::new(file.0, (0..32).map(|key| (PartitionKey(key), block)).collect());
@@ -41,7 +43,8 @@ fn measure_ten_million_packed_blocks() {
         }
     }
     let terabytes = (0..32).map(|key| list.bytes(PartitionKey(key))).sum::<u64>() as f64 / 1e12;
-    let (leader, mut checkpoint) = ((resident_bytes() - before) / 1e6 / terabytes, Vec::new());
+    let leader = (resident_bytes() - before) / 1e6 / terabytes;
+    let mut checkpoint = Vec::new();
     store.encode(&mut checkpoint);
     // A follower only has the store.
     println!("{terabytes:.1} TB: {leader:.1} MB a TB, and {} bytes of store", checkpoint.len());

@@ -103,7 +103,8 @@ fn packed_end(cluster: &mut Cluster) -> i64 {
 /// Reads these offsets, as a consumer does: it asks again after an empty answer.
 #[track_caller]
 fn assert_has(cluster: &mut Cluster, of: Partition, offsets: Range<i64>) {
-    let (mut next, until) = (offsets.start, cluster.now_ms() + 600_000);
+    let mut next = offsets.start;
+    let until = cluster.now_ms() + 600_000;
     let leader = cluster.leader_of(of);
     let connection = cluster.new_connection(leader);
     while next < offsets.end {

@@ -265,8 +265,8 @@ fn trap_a_bucket_that_fails_during_the_copy_loses_nothing_and_the_old_packs_stay
     fill(cluster, T, 0..900);
     rest(cluster);
     assert!(local_start(cluster) > 50);
-    let (source, old) =
-        (cluster.group_of(T), Vec::from_iter(cluster.bucket.objects.keys().copied()));
+    let source = cluster.group_of(T);
+    let old = Vec::from_iter(cluster.bucket.objects.keys().copied());
     let target = RaftGroupId(1 - source.0);
     cluster.restart_all();
     cluster.bucket.is_away = true;

@@ -174,7 +174,8 @@ fn costs_of_packing(pack_bytes: usize, settings: Settings<'_>) -> (f64, f64) {
         (0..16).for_each(|partition| fill(cluster, ("t", partition), offset..offset + 1));
     }
     rest(cluster);
-    let ((read, copied), packed) = (cluster.take_job_bytes(0), packed_end(cluster));
+    let (read, copied) = cluster.take_job_bytes(0);
+    let packed = packed_end(cluster);
     assert!(packed > 90, "{packed}");
     (0..16).for_each(|partition| assert_has(cluster, ("t", partition), 0..128));
     let settled = (16 * 4096 * packed) as f64;

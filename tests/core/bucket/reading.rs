@@ -75,7 +75,8 @@ fn a_block_stays_for_the_next_consumer_but_not_for_ever() {
 fn a_consumer_in_order_is_five_times_as_fast_as_one_block_at_a_time() {
     let cluster = &mut cold(3000);
     cluster.bucket.delay_ms = 30;
-    let (blocks, began) = (cluster.bucket.objects.len() as u64 * 4 / 5, cluster.now_ms());
+    let blocks = cluster.bucket.objects.len() as u64 * 4 / 5;
+    let began = cluster.now_ms();
     assert_has(cluster, T, 0..3000);
     // Each fifth object is an index, and each other one has one block.
     let took = cluster.now_ms() - began;
@@ -124,7 +125,8 @@ fn read_many_partitions(reorder: fn(&mut [(i32, i64)], &[i32])) {
         assert!(cluster.now_ms() < 3_600_000, "{} partitions starve", wanted.len());
     }
     // An eighth of the cache, which is nine blocks, may share a request.
-    let (gets, blocks) = (cluster.bucket.gets.len(), PARTITIONS as usize * RECORDS as usize);
+    let gets = cluster.bucket.gets.len();
+    let blocks = PARTITIONS as usize * RECORDS as usize;
     assert!(5 * gets <= blocks, "{gets} requests for {blocks} blocks");
 }
 
@@ -151,7 +153,8 @@ fn read_beside_a_hot_partition(count: i32, reconnects: bool) {
     let mut wanted = Vec::from_iter((0..count).map(|partition| (partition, 0)));
     let mut connection = cluster.new_connection(0);
     for round in 0..200 {
-        let (hot, asked) = ((count, 40 + round), cluster.bucket.gets.len());
+        let hot = (count, 40 + round);
+        let asked = cluster.bucket.gets.len();
         fill(cluster, ("t", count), hot.1..hot.1 + 1);
         if reconnects {
             connection = cluster.new_connection(0);

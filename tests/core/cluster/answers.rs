@@ -175,7 +175,8 @@ fn records_for_the_id_of_a_deleted_topic_never_reach_a_new_one_of_that_name() {
         let parts = topics.iter().flat_map(|topic| &topic.partition_responses);
         parts.map(|part| (ErrorCode(part.error_code), part.base_offset)).collect()
     };
-    let (at, unknown) = (|offset| (ErrorCode::NONE, offset), (ErrorCode::UNKNOWN_TOPIC_ID, -1));
+    let at = |offset| (ErrorCode::NONE, offset);
+    let unknown = (ErrorCode::UNKNOWN_TOPIC_ID, -1);
     cluster.create_topic("t", 1);
     let old = describe(cluster, 0, by_name("t")).topics[0].topic_id;
     assert_eq!(outcomes(cluster, &[(old, 0)]), [at(0)]);
@@ -263,7 +264,8 @@ fn lags_told_by(cluster: &mut Cluster, node: usize) -> Vec<i64> {
 fn a_follower_tells_the_lags_that_the_leader_knows() {
     let cluster = &mut Cluster::with_topic(3);
     let leader = cluster.leader();
-    let (asked, slow) = ((leader + 1) % 3, (leader + 2) % 3);
+    let asked = (leader + 1) % 3;
+    let slow = (leader + 2) % 3;
     cluster.run_ms(1000);
     assert_eq!(lags_told_by(cluster, asked), [0; 3]);
     cluster.stall_disk(slow, true);

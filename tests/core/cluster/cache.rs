@@ -45,7 +45,8 @@ fn count_of(bytes: usize) -> usize {
 #[test]
 fn consumers_and_copies_read_nothing_from_the_disk_until_the_cache_shrinks() {
     for bytes in [LARGE, SMALL] {
-        let (mut cluster, count) = (cluster(1), count_of(bytes));
+        let mut cluster = cluster(1);
+        let count = count_of(bytes);
         fill(&mut cluster, 0..count, bytes);
         cluster.run_ms(11_000);
         assert!(cluster.dense_files(0).len() >= 3, "the records have left the journal");
@@ -68,7 +69,8 @@ fn consumers_and_copies_read_nothing_from_the_disk_until_the_cache_shrinks() {
 
 #[test]
 fn a_copy_whose_entries_are_recalled_reads_the_disk() {
-    let (mut cluster, count) = (cluster(1), count_of(SMALL));
+    let mut cluster = cluster(1);
+    let count = count_of(SMALL);
     cluster.hang(0, |output| matches!(output, Output::RunJob(_)));
     fill(&mut cluster, 0..count, SMALL);
     let jobs = cluster.take_hanging(0);
@@ -94,7 +96,8 @@ fn small_entries_take_little_memory_and_stay_at_any_age_in_a_cache_of_a_given_si
 
 #[test]
 fn deleted_records_leave_a_cache_of_a_given_size() {
-    let (mut cluster, count) = (cluster(1), count_of(LARGE));
+    let mut cluster = cluster(1);
+    let count = count_of(LARGE);
     fill(&mut cluster, 0..count, LARGE);
     let all = cluster.cache_use(0).older_bytes;
     cluster.delete_records(0, "a", count as i64 / 2);
@@ -107,7 +110,8 @@ fn deleted_records_leave_a_cache_of_a_given_size() {
 
 #[test]
 fn a_follower_that_lacks_trimmed_entries_gets_them_from_the_cache_and_leads_from_its_own() {
-    let ((mut cluster, leader, [away, _]), count) = (with_roles(cluster(3)), count_of(LARGE));
+    let (mut cluster, leader, [away, _]) = with_roles(cluster(3));
+    let count = count_of(LARGE);
     cluster.kill(away);
     fill(&mut cluster, 0..count, LARGE);
     cluster.run_ms(11_000);
@@ -126,7 +130,8 @@ fn a_follower_that_lacks_trimmed_entries_gets_them_from_the_cache_and_leads_from
 #[test]
 fn a_follower_that_lacks_more_than_the_cache_has_gets_a_snapshot_partly_from_it() {
     let bytes_read = |cache_bytes| {
-        let ((mut cluster, leader, [away, _]), count) = (with_roles(cluster(3)), count_of(LARGE));
+        let (mut cluster, leader, [away, _]) = with_roles(cluster(3));
+        let count = count_of(LARGE);
         cluster.kill(away);
         cluster.limit_caches(cache_bytes, None);
         fill(&mut cluster, 0..count, LARGE);
@@ -142,7 +147,8 @@ fn a_follower_that_lacks_more_than_the_cache_has_gets_a_snapshot_partly_from_it(
         read(&mut cluster, TOPICS, count);
         of_journal_and_files
     };
-    let (with, without) = (bytes_read(4 << 20), bytes_read(0));
+    let with = bytes_read(4 << 20);
+    let without = bytes_read(0);
     assert!(with.0 == 0 && without.0 > 0 && with.1 < without.1 / 3 * 2, "{with:?}, {without:?}");
 }
 
@@ -185,7 +191,8 @@ fn the_scrub_reads_each_new_file_from_the_disk_without_a_wait_for_its_next_round
 #[test]
 fn only_records_from_the_disk_count_as_misses_and_name_their_reader() {
     for bytes in [LARGE, SMALL] {
-        let (mut cluster, count) = (cluster(1), count_of(bytes));
+        let mut cluster = cluster(1);
+        let count = count_of(bytes);
         fill(&mut cluster, 0..count, bytes);
         cluster.run_ms(11_000);
         read(&mut cluster, TOPICS, count);
@@ -257,7 +264,8 @@ impl Load {
         let until = self.cluster.now_ms() + 1000 * seconds;
         while self.cluster.now_ms() < until {
             let next_ms = self.cluster.now_ms() + self.pause_ms;
-            let (leader, value) = (self.cluster.leader(), vec![self.end as u8; self.value_bytes]);
+            let leader = self.cluster.leader();
+            let value = vec![self.end as u8; self.value_bytes];
             assert_eq!(self.cluster.produce_value(leader, "a", -1, &value), Outcome::At(self.end));
             self.end += 1;
             consumers.iter_mut().for_each(|consumer| self.poll(consumer));
@@ -285,7 +293,8 @@ impl Load {
 #[test]
 fn the_cache_grows_only_while_a_consumer_is_behind() {
     let mut load = Load::new(1);
-    let (mut steady, mut pausing) = (load.consumer(0), load.consumer(0));
+    let mut steady = load.consumer(0);
+    let mut pausing = load.consumer(0);
     load.run(20, &mut [&mut steady, &mut pausing]);
     assert!(load.seconds() <= 1);
     load.run(100, &mut [&mut steady]);
@@ -298,7 +307,8 @@ fn the_cache_grows_only_while_a_consumer_is_behind() {
 #[test]
 fn a_consumer_that_never_returns_is_forgotten_at_the_age_of_the_cache() {
     let mut load = Load::new(1);
-    let (mut steady, mut gone) = (load.consumer(0), load.consumer(0));
+    let mut steady = load.consumer(0);
+    let mut gone = load.consumer(0);
     load.pause_ms = 500;
     load.run(40, &mut [&mut steady, &mut gone]);
     load.cluster.hang_up(gone.connection);
@@ -324,7 +334,8 @@ fn a_look_at_some_records_is_soon_forgotten() {
 fn a_consumer_that_returns_on_a_new_connection_takes_the_place_of_one_stopped_reader() {
     for is_closed in [true, false] {
         let mut load = Load::new(1);
-        let (mut first, mut second) = (load.consumer(0), load.consumer(0));
+        let mut first = load.consumer(0);
+        let mut second = load.consumer(0);
         load.run(20, &mut [&mut first, &mut second]);
         for consumer in [&first, &second].into_iter().filter(|_| is_closed) {
             load.cluster.hang_up(consumer.connection);

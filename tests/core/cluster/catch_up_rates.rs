@@ -29,7 +29,8 @@ fn with_absent_follower() -> Roles {
 
 /// Produces for this many seconds. Returns how many records were acknowledged in each, on average.
 fn produce(cluster: &mut Cluster, seconds: u64) -> u64 {
-    let (until, mut count) = (cluster.now_ms() + 1000 * seconds, 0);
+    let until = cluster.now_ms() + 1000 * seconds;
+    let mut count = 0;
     while cluster.now_ms() < until {
         let next = cluster.now_ms() + PERIOD_MS;
         let batch =
@@ -81,7 +82,8 @@ fn a_follower_that_loses_ground_to_the_leaders_disk_outranks_producers_until_it_
         cluster.carry_out(leader, read);
     }
 
-    let (mut slowest, mut was_time_told) = (full_rate, false);
+    let mut slowest = full_rate;
+    let mut was_time_told = false;
     let mut was_slowing_told = false;
     for _ in 0..120 {
         slowest = slowest.min(produce(&mut cluster, 5));

@@ -118,7 +118,8 @@ fn a_reader_that_begins_at_damage_at_the_end_of_a_segment_asks_for_that_and_noth
 #[test]
 fn a_whole_stretch_that_has_rotted_comes_back_entry_by_entry() {
     let (mut cluster, leader, _) = filled(0);
-    let (from, to) = (cluster.position_of(leader, 10), cluster.position_of(leader, 30));
+    let from = cluster.position_of(leader, 10);
+    let to = cluster.position_of(leader, 30);
     cluster.rot(leader, from, to.0 - from.0);
     let mut offset = 0;
     while offset < RECORDS {

@@ -9,7 +9,8 @@ use hutong_testkit::{Cluster, Outcome};
 fn full(larger: usize) -> (Cluster, i64) {
     let mut cluster = Cluster::with_topic_and(3, |_, config| config.segment_bytes = 1 << 20);
     (0..3).for_each(|node| cluster.limit_disk(node, if node == larger { 4 } else { 3 }));
-    let (leader, value) = (cluster.leader(), vec![7; 30_000]);
+    let leader = cluster.leader();
+    let value = vec![7; 30_000];
     for taken in 0..200 {
         let outcome = cluster.produce_value(leader, "t", -1, &value);
         if outcome != Outcome::At(taken) {

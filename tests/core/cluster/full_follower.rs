@@ -52,7 +52,8 @@ fn wait(cluster: &mut Cluster, seconds: u64) {
 
 /// Produces a record at the node that leads the topic, and returns its offset.
 fn put(cluster: &mut Cluster, topic: &str, key: usize) -> i64 {
-    let (key, value) = (key.to_string(), [7; VALUE_BYTES]);
+    let key = key.to_string();
+    let value = [7; VALUE_BYTES];
     let record =
         NewRecord { key: Some(key.as_bytes()), value: Some(&value), timestamp_delta_ms: 0 };
     let batch = build_timed_batch(&[record], cluster.clocks().wallclock.0, BatchProducer::NONE);
@@ -178,7 +179,8 @@ fn deleted_records_bring_a_follower_back_whether_it_has_a_journal_or_half_a_snap
 #[test]
 fn a_snapshot_gets_the_space_of_a_deleted_topic_that_shares_every_file_with_another() {
     for copies in [true, false] {
-        let (mut cluster, mut count) = (settling(copies), 0);
+        let mut cluster = settling(copies);
+        let mut count = 0;
         overfill(&mut cluster, |it| {
             count += 1;
             put(it, if count % 4 == 0 { "t" } else { "other" }, 0)
@@ -193,7 +195,8 @@ fn a_snapshot_gets_the_space_of_a_deleted_topic_that_shares_every_file_with_anot
 #[test]
 fn compaction_on_the_other_nodes_brings_a_full_follower_back() {
     for copies in [true, false] {
-        let (mut cluster, mut count) = (settling(copies), 0);
+        let mut cluster = settling(copies);
+        let mut count = 0;
         // Only the records that the small node lacks replace those that it has.
         let last = overfill(&mut cluster, |it| {
             count += 1;
@@ -280,7 +283,8 @@ fn a_follower_hears_of_a_deleted_topic_in_one_group_though_group_0_is_full_too()
 fn a_disk_that_is_too_small_gets_few_snapshots_and_one_line_in_the_log() {
     let mut cluster = cluster(1, 0);
     let mut last = overfill(&mut cluster, |it| put(it, "t", 0));
-    let (lines, received) = (cluster.log_of(SMALL).len(), cluster.sent(0, SMALL).bytes);
+    let lines = cluster.log_of(SMALL).len();
+    let received = cluster.sent(0, SMALL).bytes;
     wait(&mut cluster, 90);
     assert_eq!(cluster.said(0, OFFERED), 0, "nothing was deleted");
     assert!(cluster.sent(0, SMALL).bytes - received < 8 * DISK_BYTES);

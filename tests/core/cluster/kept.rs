@@ -50,8 +50,10 @@ fn fill(
 
 /// Reads topics in common fetches, checks their records, and returns the bytes read from the disk.
 pub fn read(cluster: &mut Cluster, topics: &[&str], count: usize) -> u64 {
-    let (leader, mut next) = (cluster.leader(), vec![0; topics.len()]);
-    let (before, mut topics) = (cluster.read_bytes(leader), topics.to_vec());
+    let leader = cluster.leader();
+    let mut next = vec![0; topics.len()];
+    let before = cluster.read_bytes(leader);
+    let mut topics = topics.to_vec();
     while next.iter().any(|next| *next < count as i64) {
         // Clients let the partitions take turns.
         topics.rotate_left(1);
@@ -190,7 +192,8 @@ fn segments_from_before_a_start_are_read_once_and_kept() {
     restart_keeping(&mut cluster, u64::MAX);
     let count = fill(&mut cluster, 6, |_, _| ());
     restart_keeping(&mut cluster, 0);
-    let (files, (_, copied)) = (kept(&mut cluster, 0), cluster.take_job_bytes(0));
+    let files = kept(&mut cluster, 0);
+    let (_, copied) = cluster.take_job_bytes(0);
     assert!(files >= 4 && copied == 0, "{files} files, {copied} bytes");
     read(&mut cluster, &["a", "b"], count);
 }
@@ -199,7 +202,8 @@ fn segments_from_before_a_start_are_read_once_and_kept() {
 fn only_the_small_runs_of_a_quiet_topic_are_copied_and_it_pins_nothing() {
     let mut cluster = cluster(1);
     let count = fill(&mut cluster, 12, |cluster, offset| produce(cluster, "t", offset, 100));
-    let (files, (_, copied)) = (kept(&mut cluster, 0), cluster.take_job_bytes(0));
+    let files = kept(&mut cluster, 0);
+    let (_, copied) = cluster.take_job_bytes(0);
     assert!(files >= 10 && copied < SEGMENT_BYTES / 2, "{files} files, {copied} bytes");
     ["a", "b"].into_iter().for_each(|topic| cluster.delete_records(0, topic, count as i64));
     cluster.run_ms(2000);
@@ -223,7 +227,8 @@ fn settle_small_runs(run_bytes: usize, retention_ms: &str) -> (usize, u64) {
         cluster.call(0, 11, &request);
     }
     cluster.run_ms(11_000);
-    let (files, (_, copied)) = (kept(&mut cluster, 0), cluster.take_job_bytes(0));
+    let files = kept(&mut cluster, 0);
+    let (_, copied) = cluster.take_job_bytes(0);
     read(&mut cluster, &["a", "b"], count);
     (files, copied)
 }
@@ -284,7 +289,8 @@ fn producers_do_not_wait_for_copies_that_cannot_keep_up() {
     cluster.slow_reads(0, 2000);
     let began = cluster.now_ms();
     (0..10).for_each(|offset| produce(&mut cluster, "a", offset, 3000));
-    let (each, count) = ((cluster.now_ms() - began) / 10, 40 * 255);
+    let each = (cluster.now_ms() - began) / 10;
+    let count = 40 * 255;
     (10..count).for_each(|offset| produce(&mut cluster, "a", offset, 3000));
     assert!(cluster.now_ms() - began <= (each + 1) * count as u64);
     assert_eq!(cluster.said(0, "faster than settling"), 0);

@@ -26,7 +26,9 @@ fn cluster(nodes: usize, journal_bytes: u64) -> Cluster {
 
 /// The offsets of "t" before `end` that a node serves, and those for which it has an error.
 fn served_and_lost(cluster: &mut Cluster, node: usize, end: i64) -> (Vec<i64>, Vec<i64>) {
-    let (mut served, mut lost, mut next) = (Vec::new(), Vec::new(), 0);
+    let mut served = Vec::new();
+    let mut lost = Vec::new();
+    let mut next = 0;
     while next < end {
         let answer = cluster.call_within(node, 12, &fetch_from("t", &[(0, next)]), 1000);
         let part = &answer.responses[0].partitions[0];

@@ -8,7 +8,8 @@ use hutong_testkit::{Cluster, Outcome};
 /// Writes records to a leader, with a pause after each, until it names another leader. It must do
 /// so before its first handover times out. Returns the offset of the next record.
 fn write_until_handover(cluster: &mut Cluster, leader: usize, pause_ms: u64, from: i64) -> i64 {
-    let (until, mut next) = (cluster.now_ms() + 250, from);
+    let until = cluster.now_ms() + 250;
+    let mut next = from;
     while cluster.leads(leader) {
         assert!(cluster.now_ms() < until, "no handover with pauses of {pause_ms} ms");
         if cluster.produce(leader, "t", -1) == Outcome::At(next) {

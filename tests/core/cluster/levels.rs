@@ -77,7 +77,8 @@ fn a_durable_record_takes_one_message_to_each_follower_and_one_back() {
     let (mut cluster, leader, [follower, _]) = with_roles(Cluster::with_topic(3));
     let ways = [(leader, follower), (follower, leader)];
     let writes = |cluster: &Cluster| ways.map(|(from, to)| cluster.sent(from, to).writes as i64);
-    let (before, began) = (writes(&cluster), cluster.now_ms());
+    let before = writes(&cluster);
+    let began = cluster.now_ms();
     cluster.fill(leader, -1, 0..RECORDS);
     // Raft's clock ticks every 30 ms, and causes messages in both directions.
     let ticks = (cluster.now_ms() - began) as i64 / 30 + 1;

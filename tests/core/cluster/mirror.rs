@@ -171,7 +171,8 @@ fn a_promotion_gets_above_the_leader_epochs_of_the_source_and_rewinds_no_consume
         cluster.call(cluster.leader(), 4, &request).topics[0].partitions[0].end_offset
     };
     assert_eq!(send(cluster, copied_range(0, &[0, 1, 2], 1)), ErrorCode::NONE);
-    let (own, of_source) = (epoch(cluster), 700_000);
+    let own = epoch(cluster);
+    let of_source = 700_000;
     cluster.configure(Some("t"), MIRROR_EPOCH, &of_source.to_string());
     assert_eq!(epoch(cluster), own);
 

@@ -47,7 +47,9 @@ fn fill(cluster: &mut Cluster, records: usize) {
 
 /// The offsets of all records that the leader has.
 pub fn offsets(cluster: &mut Cluster) -> Vec<i64> {
-    let (leader, mut offsets, mut next) = (cluster.leader(), Vec::new(), 0);
+    let leader = cluster.leader();
+    let mut offsets = Vec::new();
+    let mut next = 0;
     loop {
         let answer = cluster.call_within(leader, 12, &fetch_from("t", &[(0, next)]), 1000);
         let part = &answer.responses[0].partitions[0];
@@ -187,7 +189,8 @@ fn the_leader_tells_how_far_a_snapshot_is_with_its_settled_records() {
     let mut told: Vec<_> = (0..1000).filter_map(|_| cluster.snapshot_progress(0)).collect();
     told.dedup();
     assert!(told.len() > 2 && told.is_sorted_by_key(|it| it.bytes), "{told:?}");
-    let (first, last) = (told[0], told[told.len() - 1]);
+    let first = told[0];
+    let last = told[told.len() - 1];
     assert!(first.bytes == 0 && first.bytes_max > 200_000, "{told:?}");
     assert!((200_000..=last.bytes_max).contains(&last.bytes), "{told:?}");
     assert!(!cluster.is_marked(0));

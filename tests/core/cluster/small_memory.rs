@@ -43,7 +43,8 @@ fn a_leader_waits_for_slow_followers_and_then_replicates_all_through_small_queue
 fn a_leader_without_a_memory_limit_waits_for_stalled_followers_too() {
     let mut cluster = Cluster::with_topic(3);
     (1..3).for_each(|node| cluster.stall_disk(node, true));
-    let (value, fit) = (vec![7; 1_000_000], PEER_QUEUE_BYTES_MAX / 1_000_000);
+    let value = vec![7; 1_000_000];
+    let fit = PEER_QUEUE_BYTES_MAX / 1_000_000;
     let is_taken = |_: &usize| matches!(cluster.produce_value(0, "t", 3, &value), Outcome::At(_));
     let taken = (0..fit + 10).take_while(is_taken).count();
     assert!((fit..fit + 5).contains(&taken), "{taken} MB");

@@ -81,7 +81,8 @@ impl AfterCut {
 
 /// Reads all records from node 0. Returns how often it had to try again.
 fn consume(cluster: &mut Cluster) -> usize {
-    let (mut next, mut errors) = (0, 0);
+    let mut next = 0;
+    let mut errors = 0;
     while next < RECORDS {
         let answer = cluster.call_within(0, 12, &fetch_from("t", &[(0, next)]), 1000);
         let part = &answer.responses[0].partitions[0];

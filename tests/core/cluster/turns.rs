@@ -24,7 +24,8 @@ fn nodes_at_rest_write_to_each_other_once_in_a_tick() {
     let terms = |cluster: &Cluster| -> Vec<_> {
         cluster.shard(0).unwrap().groups().iter().map(|group| group.log.replica.term()).collect()
     };
-    let (before, mut writes) = (terms(&cluster), 0);
+    let before = terms(&cluster);
+    let mut writes = 0;
     cluster.hang(0, |output| matches!(output, Output::Respond { .. }));
     for _ in 0..30 * TICKS {
         cluster.run_ms(1);

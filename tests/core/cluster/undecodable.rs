@@ -42,7 +42,9 @@ fn plant(cluster: &mut Cluster, code: u32, data: &[u8]) {
         let (position, previous_crc) = last;
         let index = LogIndex(first.header.index.0 + offset as u64);
         let header = EntryHeader { position, index, previous_crc, run_count: 1, ..first.header };
-        let (base_offset, last_offset, bytes) = (Offset(offset), Offset(offset), data.len() as u32);
+        let base_offset = Offset(offset);
+        let last_offset = Offset(offset);
+        let bytes = data.len() as u32;
         let run = Run { kind: RunKind::Records, base_offset, last_offset, bytes, ..records };
         let mut block = vec![0; 4096];
         write_entry(&mut block, &header, &[run], |into| into.copy_from_slice(data));

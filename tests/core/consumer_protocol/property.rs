@@ -12,7 +12,8 @@ const STEPS: usize = 60;
 
 fn run(nodes: usize, seed: u64) {
     println!("seed {seed}");
-    let (mut run, mut dice) = (Run::new(nodes), Dice(seed));
+    let mut run = Run::new(nodes);
+    let mut dice = Dice(seed);
     let mut alive: Vec<&str> = Vec::new();
     let mut killed = false;
     run.command("topic a 5");

@@ -176,7 +176,8 @@ impl Run {
     /// Carries out one command.
     pub fn command(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
-        let (command, args) = (words[0], &words[1..]);
+        let command = words[0];
+        let args = &words[1..];
         match command {
             "topic" => self.topic(args),
             "delete-topic" => self.delete_topic(args[0]),
@@ -381,7 +382,8 @@ impl Run {
     fn old_join(&mut self, args: &[&str]) {
         let (topic, names) = args.split_last().expect("members and a topic");
         names.iter().for_each(|name| self.old_ask(name, topic));
-        let (mut leader, mut joined) = (None, Vec::new());
+        let mut leader = None;
+        let mut joined = Vec::new();
         for name in names {
             let Some(answer) = self.old_hear(name) else { continue };
             joined.push(*name);
@@ -512,7 +514,8 @@ impl Run {
     }
 
     fn commit(&mut self, args: &[&str]) {
-        let (name, offset) = (args[0], args[1].parse().expect("an offset"));
+        let name = args[0];
+        let offset = args[1].parse().expect("an offset");
         let version = args.get(2).and_then(|word| word.strip_prefix("version="));
         let member = self.members.get(name);
         let request = commit(GROUP, &["a"], offset)
@@ -590,7 +593,8 @@ impl Run {
         let request = ListGroupsRequest::default().with_types_filter(types);
         let groups = self.ask(5, &request).groups;
         let lines = groups.iter().map(|group| {
-            let (id, state) = (&group.group_id.0, &group.group_state);
+            let id = &group.group_id.0;
+            let state = &group.group_state;
             format!("list: {id} {state} {} {}", group.group_type, group.protocol_type)
         });
         let lines: Vec<String> = lines.collect();

@@ -56,7 +56,8 @@ fn put(cluster: &mut Cluster, to: Partition, count: u8, days_old: i64) {
 fn start_after(cluster: &mut Cluster, of: Partition, days: u64) -> i64 {
     cluster.pass_days(days);
     cluster.run_coarsely_ms(8000);
-    let (leader, group) = (cluster.leader_of(of), cluster.group_of(of));
+    let leader = cluster.leader_of(of);
+    let group = cluster.group_of(of);
     let shard = cluster.shard(leader).unwrap();
     let key = shard.catalog().topic(of.0.as_bytes()).unwrap().partitions[of.1 as usize].key;
     shard.groups().get(group).unwrap().log.partitions.by_key(key).unwrap().log_start().0
@@ -273,7 +274,8 @@ fn a_mirror_keeps_the_age_of_records_that_came_late_or_in_time() {
         assert!(plain.responses[0].partitions[0].unknown_tagged_fields.is_empty());
         let request = request.with_unknown_tagged_field(UNDELAYED_TAG, Bytes::new());
         let fetched = cluster.call(0, 12, &request).responses.remove(0).partitions.remove(0);
-        let (records, mut copied_range) = (fetched.records.unwrap(), CopiedRange::new(0, 0));
+        let records = fetched.records.unwrap();
+        let mut copied_range = CopiedRange::new(0, 0);
         record_batch::batches(&records).for_each(|(at, _)| copied_range.add(&records[at]));
         let arrival = fetched.unknown_tagged_fields.get(&ARRIVAL_TAG);
         copied_range.set_arrival(

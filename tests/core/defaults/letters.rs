@@ -90,7 +90,8 @@ fn letters(cluster: &mut Cluster, topic: &'static str) -> Vec<String> {
     let count = cluster.catalog().topic(topic.as_bytes()).expect("it exists").partitions.len();
     let mut all = Vec::new();
     for number in 0..count as i32 {
-        let (leader, mut next) = (cluster.leader_of((topic, number)), 0);
+        let leader = cluster.leader_of((topic, number));
+        let mut next = 0;
         loop {
             let mut answer = cluster.call(leader, 12, &fetch_from(topic, &[(number, next)]));
             let part = answer.responses.remove(0).partitions.remove(0);
@@ -298,7 +299,8 @@ fn below_level_6_no_topic_is_made_and_nothing_is_copied_unasked() {
 
 /// Lets a group of a node with ACLs reject the first record of a topic.
 fn reject_guarded(node: &mut Node, group: &str, topic: &str) {
-    let (root, partition) = (node.client("root"), (node.topic_id(topic), 0));
+    let root = node.client("root");
+    let partition = (node.topic_id(topic), 0);
     // A group's next subscription must wait a while after its last one.
     node.pass(1100);
     node.ask(root, 1, &beat(group, "member", 0, &[topic]));

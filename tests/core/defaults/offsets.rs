@@ -89,7 +89,8 @@ fn starts(cluster: &mut Cluster, group: &str) -> Vec<i64> {
 /// Writes three records to a partition, and deletes the first two.
 fn lose_first_records(cluster: &mut Cluster, partition: i32) {
     let group = cluster.catalog().topic(b"t").unwrap().partitions[partition as usize].group;
-    let (leader, mut request) = (leader_of(cluster, group), produce(&["t"], 10));
+    let leader = leader_of(cluster, group);
+    let mut request = produce(&["t"], 10);
     request.topic_data[0].partition_data[0].index = partition;
     (0..3).for_each(|_| _ = cluster.call(leader, 9, &request));
     let answer = cluster.call(leader, 2, &delete_before("t", partition, 2));
@@ -208,7 +209,8 @@ fn a_group_whose_last_member_has_just_left_is_not_idle() {
 #[test]
 fn only_groups_that_are_idle_for_a_week_make_room_in_memory() {
     let mut node = Node::plain_with(|config| config.memory.consumer_groups = 8000).with_topic("t");
-    let (cluster, groups) = (&mut node.cluster, ["e", "d", "c", "b", "a"]);
+    let cluster = &mut node.cluster;
+    let groups = ["e", "d", "c", "b", "a"];
     let kept = |cluster: &mut Cluster| groups.map(|group| starts(cluster, group)[0] == 7);
     for group in groups {
         commit(cluster, group, 0, 7);

@@ -21,7 +21,8 @@ fn load(cluster: &mut Cluster, seconds: u64, thousands: [usize; 3]) {
     for _ in 0..seconds {
         let until = cluster.now_ms() + 1000;
         for (number, thousands) in (0..).zip(thousands).filter(|(_, thousands)| *thousands > 0) {
-            let (to, value) = (("t", number), "x".repeat(1000 * thousands));
+            let to = ("t", number);
+            let value = "x".repeat(1000 * thousands);
             let node = cluster.leader_of(to);
             _ = send(cluster, node, to, BatchProducer::NONE, &value);
         }

@@ -154,14 +154,16 @@ fn a_queue_keeps_its_acknowledgements_and_its_delivery_counts() {
 fn queues_with_more_state_than_one_entry_holds_move_whole() {
     const RECORDS: i64 = 20_000;
     let cluster = &mut Layout::Shards.start_with(|config| config.segment_bytes = 32 << 20);
-    let (node, records) = (cluster.leader_of(MOVED), vec![(None, &b"job"[..]); RECORDS as usize]);
+    let node = cluster.leader_of(MOVED);
+    let records = vec![(None, &b"job"[..]); RECORDS as usize];
     cluster.call(
         node,
         11,
         &produce_batch(MOVED.0, MOVED.1, build_batch(&records, 0, BatchProducer::NONE)),
     );
     let state_bytes = |cluster: &Cluster, group: RaftGroupId| {
-        let (mut bytes, shard) = (Vec::new(), cluster.shard(group.0 as usize).unwrap());
+        let mut bytes = Vec::new();
+        let shard = cluster.shard(group.0 as usize).unwrap();
         shard.groups().get(group).unwrap().log.stores.queues.encode(&mut bytes);
         bytes.len()
     };

@@ -30,7 +30,8 @@ fn with_secret_at(level: FeatureLevel, layout: Layout, settings: &[(&str, &str)]
 }
 
 fn put(cluster: &mut Cluster, to: Partition, key: &str, value: Option<&str>) {
-    let (key, value) = (Some(key.as_bytes()), value.map(str::as_bytes));
+    let key = Some(key.as_bytes());
+    let value = value.map(str::as_bytes);
     let record = NewRecord { key, value, timestamp_delta_ms: 0 };
     let batch = build_timed_batch(&[record], cluster.clocks().wallclock.0, BatchProducer::NONE);
     let node = cluster.leader_of(to);

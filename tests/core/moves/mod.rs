@@ -82,7 +82,8 @@ pub(crate) fn wait_for_end(cluster: &mut Cluster) {
         catalog.moves().len() == 0
             && cluster.shards().all(|(_, shard)| shard.catalog().version == catalog.version)
             && groups.all(|group| {
-                let (moves, partitions) = (&group.log.stores.moves, group.log.partitions.iter());
+                let moves = &group.log.stores.moves;
+                let partitions = group.log.partitions.iter();
                 let mut keys =
                     partitions.map(|partition| &partition.key).chain(moves.arrivals().keys());
                 moves.fences().is_empty() && !keys.any(|key| catalog.was_deleted(*key))

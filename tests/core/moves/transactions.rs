@@ -125,7 +125,8 @@ fn a_copy_that_has_a_marker_of_its_own_is_deleted_if_the_partition_is_reopened()
 #[test]
 fn a_partition_stays_open_while_its_move_waits_for_a_coordinator() {
     let cluster = &mut Layout::Nodes.start();
-    let (coordinator, beside_coordinator) = (RaftGroupId(0), ("t", 0));
+    let coordinator = RaftGroupId(0);
+    let beside_coordinator = ("t", 0);
     let mut producer = open_at(cluster, coordinator, Protocol::V2, "a");
     // The move waits for a replica until the coordinator can't commit any more.
     cluster.kill(1);
@@ -256,7 +257,8 @@ fn a_recovery_aborts_the_transaction_in_which_the_rest_of_a_copy_ends() {
 #[test]
 fn no_client_gets_the_answer_to_a_target_s_wish_to_inherit_a_transaction() {
     let cluster = &mut Layout::Shards.start();
-    let (coordinator, target) = (0, TARGET.0 as usize);
+    let coordinator = 0;
+    let target = TARGET.0 as usize;
     let mut moving = open_at(cluster, RaftGroupId(0), Protocol::V1, "a");
     let id = cluster.id_beside(("t", 1), "other");
     let other = Transactional::start_as(cluster, &id, Protocol::V1);
@@ -312,7 +314,8 @@ fn a_target_that_can_not_write_holds_up_no_transaction() {
 #[test]
 fn a_coordinator_that_has_not_heard_of_a_move_keeps_two_transactions_apart() {
     let cluster = &mut Layout::Shards.start();
-    let (coordinator, target) = (1, RaftGroupId(0));
+    let coordinator = 1;
+    let target = RaftGroupId(0);
     let mut producer = open_at(cluster, RaftGroupId(1), Protocol::V1, "before");
     cluster.hang(0, |output| {
         matches!(
@@ -343,7 +346,8 @@ fn a_coordinator_that_has_not_heard_of_a_move_keeps_two_transactions_apart() {
 #[test]
 fn a_new_coordinator_waits_for_every_participant_that_may_have_a_moved_partition() {
     let cluster = &mut Layout::Nodes.start();
-    let (beside_coordinator, in_target) = (("t", 0), ("t", TARGET.0 as i32));
+    let beside_coordinator = ("t", 0);
+    let in_target = ("t", TARGET.0 as i32);
     relocate(cluster, MOVED, TARGET);
     let mut producer = open_at(cluster, RaftGroupId(0), Protocol::V1, "a");
     relocate(cluster, MOVED, SOURCE);

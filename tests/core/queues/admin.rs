@@ -152,7 +152,8 @@ fn a_right_that_is_taken_away_counts_within_a_session() {
     let of_topic = allow("ann", READ, On::Topic("orders"));
     node.grant(&[of_topic.clone(), allow("ann", READ, On::Group(G))]);
     node.must(&alter_start(G, ("orders", 0), 0));
-    let (partition, connection) = ((node.topic_id("orders"), 0), node.client("ann"));
+    let partition = (node.topic_id("orders"), 0);
+    let connection = node.client("ann");
     let mut own = Worker { group: G.into(), member: "a".into(), partition, connection, epoch: 0 };
     assert_eq!(own.poll(&mut node.cluster, 1).records, nth(1, [0]));
     node.must(&produce(&["orders"], 10));
@@ -174,8 +175,10 @@ fn a_quota_slows_a_consumer_down_and_loses_nothing() {
         errors(&cluster.call(0, 1, &quota("client-id", "consumer_byte_rate", 20_000.0))).is_empty()
     );
     fill(cluster, 0..5000, 50);
-    let (mut own, start, mut all, mut got) =
-        (worker(cluster), cluster.now_ms(), Vec::new(), Got::default());
+    let mut own = worker(cluster);
+    let start = cluster.now_ms();
+    let mut all = Vec::new();
+    let mut got = Got::default();
     while all.len() < 5000 {
         got = own.fetch(cluster, 500, 500, &got.all(Accept));
         all.extend(got.records.clone());

@@ -31,7 +31,9 @@ fn trap_records_in_their_backoff_hold_no_lock_and_at_the_bound_only_new_ones_wai
     let cluster = &mut lone(&[(BACKOFF_MS, "60000")]);
     let end = QUEUE_UNFINISHED_MAX as i64 + 2000;
     fill(cluster, 0..end, 5000);
-    let (mut own, mut got, mut count) = (worker(cluster), Got::default(), 0);
+    let mut own = worker(cluster);
+    let mut got = Got::default();
+    let mut count = 0;
     while count == 0 || !got.records.is_empty() {
         got = own.fetch(cluster, 1000, 0, &got.all(Release));
         count += got.records.len() as u64;
@@ -92,7 +94,8 @@ fn a_topics_delay_holds_neither_a_search_for_a_time_nor_a_tool() {
 fn trap_a_long_delay_holds_up_no_short_one_and_outlasts_the_retention() {
     let cluster = &mut with_due_times(&[]);
     configure(cluster, On::Topic("t"), &[("retention.ms", "1000")]);
-    let (mut own, start) = (worker(cluster), now(cluster));
+    let mut own = worker(cluster);
+    let start = now(cluster);
     let dues = [start + 3_600_000, start + 1000, 0];
     fill_with(cluster, 0..3, 1, |offset| header(DELIVER_AT, dues[offset as usize]));
     assert_eq!(own.poll(cluster, 9).records, nth(1, [2]));
@@ -129,7 +132,8 @@ fn trap_a_time_or_a_priority_that_makes_no_sense_is_refused_where_it_would_count
 fn trap_many_delayed_records_take_little_room_and_come_on_time_through_restarts() {
     const COUNT: i64 = 50_000;
     let cluster = &mut with_due_times(&[]);
-    let (start, mut dice) = (now(cluster) + 10_000, Dice(7));
+    let start = now(cluster) + 10_000;
+    let mut dice = Dice(7);
     let dues: Vec<i64> = (0..COUNT).map(|_| start + 100 * dice.roll(200) as i64).collect();
     fill_with(cluster, 0..COUNT, 500, |offset| header(DELIVER_AT, dues[offset as usize]));
     let mut own = worker(cluster);
@@ -139,11 +143,13 @@ fn trap_many_delayed_records_take_little_room_and_come_on_time_through_restarts(
     hutong_core::replicated::Store::encode(store, &mut bytes);
     assert!(bytes.len() < 2000, "{} bytes", bytes.len());
     assert_eq!(cluster.queue(G, HERE).map(|it| (it.lag, it.waiting)), Some((COUNT, COUNT)));
-    let (mut seen, mut restarted_at) = (vec![false; COUNT as usize], 0);
+    let mut seen = vec![false; COUNT as usize];
+    let mut restarted_at = 0;
     while seen.contains(&false) {
         let got = own.fetch(cluster, 500, 60_000, &[]);
         for (offset, delivery) in &got.records {
-            let (due, now) = (dues[*offset as usize], now(cluster));
+            let due = dues[*offset as usize];
+            let now = now(cluster);
             assert!(due <= now && now <= due.max(restarted_at), "{offset}: {due} at {now}");
             assert!(*delivery == 1 && !std::mem::replace(&mut seen[*offset as usize], true));
         }

@@ -42,7 +42,8 @@ fn the_acknowledgements_of_a_partition_count_together_or_not_at_all() {
         (own.poll(cluster, 6).offsets().len(), other.poll(cluster, 1).offsets()),
         (6, vec![6])
     );
-    let (invalid, not_own) = (ErrorCode::INVALID_REQUEST, ErrorCode::INVALID_RECORD_STATE);
+    let invalid = ErrorCode::INVALID_REQUEST;
+    let not_own = ErrorCode::INVALID_RECORD_STATE;
     assert_eq!(own.ack(cluster, &[(3, 3, Accept)]), NO_ERROR);
     for (wrong, code) in [
         (&[(2, 1, Accept)][..], invalid),
@@ -129,7 +130,9 @@ fn trap_few_records_of_a_large_batch_lock_and_cost_only_themselves() {
         let cluster = &mut lone(&[]);
         let records: Vec<_> = (0..5000).map(|offset| (value_at(offset), Vec::new())).collect();
         assert_eq!(try_put(cluster, HERE, &records, codec), Ok(0));
-        let (mut own, mut got, mut bytes) = (worker(cluster), Got::default(), 0);
+        let mut own = worker(cluster);
+        let mut got = Got::default();
+        let mut bytes = 0;
         for first in (0..5000).step_by(10) {
             got = own.fetch(cluster, 10, 0, &got.all(Accept));
             assert_eq!(
@@ -149,7 +152,8 @@ fn trap_all_of_300_consumers_of_one_partition_get_work() {
     all.iter_mut().for_each(|own| own.begin(cluster, 500, 60_000, &[]));
     cluster.run_ms(5);
     fill(cluster, 0..9000, 3000);
-    let (mut counts, mut seen) = (vec![0; 300], BTreeSet::new());
+    let mut counts = vec![0; 300];
+    let mut seen = BTreeSet::new();
     while seen.len() < 9000 {
         for (own, count) in all.iter_mut().zip(&mut counts) {
             if let Some(got) = own.result(cluster, 0) {

@@ -44,7 +44,8 @@ fn an_acknowledgement_is_confirmed_by_a_majority_or_not_at_all() {
     let cluster = &mut replicated(&[TO_DEAD]);
     create_letter_topic(cluster);
     fill(cluster, 0..3, 3);
-    let (mut own, leader) = (worker(cluster), cluster.leader_of(HERE));
+    let mut own = worker(cluster);
+    let leader = cluster.leader_of(HERE);
     own.poll(cluster, 3);
     assert_eq!(own.ack(cluster, &[(0, 0, Accept)]), NO_ERROR);
     cluster.cut_off(leader, true);
@@ -66,14 +67,16 @@ fn an_acknowledgement_is_confirmed_by_a_majority_or_not_at_all() {
 #[test]
 fn trap_a_waiting_fetch_hears_of_a_lost_leadership_and_of_a_deleted_topic() {
     let cluster = &mut replicated(&[]);
-    let (mut own, leader) = (worker(cluster), cluster.leader_of(HERE));
+    let mut own = worker(cluster);
+    let leader = cluster.leader_of(HERE);
     own.begin(cluster, 1, 60_000, &[]);
     cluster.run_ms(10);
     cluster.cut_off(leader, true);
     assert_eq!(own.result(cluster, 10_000).unwrap().errors, [6]);
     cluster.cut_off(leader, false);
     cluster.run_ms(3000);
-    let (mut own, leader) = (worker(cluster), cluster.leader_of(HERE));
+    let mut own = worker(cluster);
+    let leader = cluster.leader_of(HERE);
     own.begin(cluster, 1, 60_000, &[]);
     cluster.delete_topic(leader, "t");
     assert_eq!(own.result(cluster, 10).unwrap().errors, [100]);

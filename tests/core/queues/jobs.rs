@@ -38,8 +38,8 @@ fn request(
 }
 
 fn list_of(cluster: &mut Cluster, group: &str, from: Option<i64>, ranges: u16) -> JobList {
-    let (node, request) =
-        (cluster.leader_of(HERE), request(group, cluster.topic_id("t"), from, ranges));
+    let node = cluster.leader_of(HERE);
+    let request = request(group, cluster.topic_id("t"), from, ranges);
     let answer = cluster.call(node, 0, &request);
     JobLists::decode(&answer.unknown_tagged_fields[&JOBS_TAG]).unwrap().0.remove(0).unwrap()
 }
@@ -84,7 +84,8 @@ fn delivered_jobs_come_first_and_the_list_is_bounded() {
     own.poll(cluster, 10);
     own.ack(cluster, &[(0, 0, Release)]);
     configure(cluster, On::Group(G), &[("hutong.paused", "true")]);
-    let (list, behind) = (list_of(cluster, G, None, 3), BehindKey { first: 0 });
+    let list = list_of(cluster, G, None, 3);
+    let behind = BehindKey { first: 0 };
     assert_eq!(ranges(&list), [(0..1, 1, Ready), (1..2, 0, behind), (2..3, 0, behind)]);
     assert!(list.has_more && list.is_paused);
     assert_eq!(ranges(&list_of(cluster, G, Some(77), 1)), [(77..78, 0, behind)]);
@@ -202,7 +203,8 @@ fn a_client_only_learns_of_the_topics_that_it_may_describe() {
         allow("cid", DESCRIBE, On::Group(G)),
         allow("eve", READ, On::Topic("orders")),
     ]);
-    let (root, topic) = (node.client("root"), node.topic_id("orders"));
+    let root = node.client("root");
+    let topic = node.topic_id("orders");
     node.ask(root, 1, &beat(G, "member", 0, &["orders"]));
     node.pass(100);
     node.ask(root, 1, &share_fetch(G, "member", (topic, 0)));

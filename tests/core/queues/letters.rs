@@ -57,7 +57,8 @@ fn trap_one_bad_record_in_500_makes_one_letter() {
     let cluster = &mut lone(&[TO_DEAD, (WITH_COPY.0, "false")]);
     create_letter_topic(cluster);
     fill(cluster, 0..500, 500);
-    let (mut own, mut verdicts) = (worker(cluster), Vec::new());
+    let mut own = worker(cluster);
+    let mut verdicts = Vec::new();
     while let got @ Got { bytes: 1.., .. } = own.fetch(cluster, 500, 0, &verdicts) {
         verdicts = got.all(if got.offsets().contains(&123) { Release } else { Accept });
     }

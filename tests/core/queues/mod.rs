@@ -188,7 +188,8 @@ fn letters(cluster: &mut Cluster) -> Vec<Letter> {
     cluster.run_ms(20);
     let mut all = Vec::new();
     for number in 0..cluster.catalog().topic(DEAD.as_bytes()).unwrap().partitions.len() as i32 {
-        let (leader, mut next) = (cluster.leader_of((DEAD, number)), 0);
+        let leader = cluster.leader_of((DEAD, number));
+        let mut next = 0;
         loop {
             let answer = cluster.call(leader, 12, &fetch_from(DEAD, &[(number, next)]));
             let bytes = answer.responses[0].partitions[0].records.clone().unwrap_or_default();

@@ -37,7 +37,8 @@ fn a_record_holds_up_only_its_own_key_through_its_lock_its_backoff_and_its_lette
 fn a_new_leader_keeps_the_order_and_a_deposed_one_delivers_nothing() {
     let cluster = &mut replicated(&[ORDERED]);
     put_keys(cluster, "abab");
-    let (mut own, leader) = (worker(cluster), cluster.leader_of(HERE));
+    let mut own = worker(cluster);
+    let leader = cluster.leader_of(HERE);
     assert_eq!(own.poll(cluster, 1).offsets(), [0]);
     cluster.cut_off(leader, true);
     own.begin(cluster, 9, 0, &[]);

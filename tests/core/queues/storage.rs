@@ -30,7 +30,9 @@ fn records_on_disk_come_a_few_at_a_time_again_and_as_letters() {
         fill(cluster, 1500..1600, 5);
         push_out(cluster);
         assert_eq!(cluster.dense_files(0).is_empty(), !settles);
-        let (mut own, mut verdicts, mut seen) = (worker(cluster), Vec::new(), Vec::new());
+        let mut own = worker(cluster);
+        let mut verdicts = Vec::new();
+        let mut seen = Vec::new();
         while let got @ Got { bytes: 1.., .. } = own.fetch(cluster, 7, 0, &verdicts) {
             assert!(
                 got.offsets().into_iter().map(value_at).eq(got.values.iter().map(|it| it.to_vec()))
@@ -98,7 +100,8 @@ fn the_holes_of_compaction_are_finished_without_a_consumer() {
     let before = own.poll(cluster, 150);
     push_out(cluster);
     cluster.run_ms(12_000);
-    let (mut seen, mut verdicts) = (Vec::new(), before.all(Release));
+    let mut seen = Vec::new();
+    let mut verdicts = before.all(Release);
     while let got @ Got { bytes: 1.., .. } = own.fetch(cluster, 2, 0, &verdicts) {
         verdicts = got.all(Accept);
         seen.extend(got.offsets());
@@ -147,7 +150,8 @@ fn trap_a_record_that_always_comes_back_keeps_no_journal() {
         cluster.run_ms(5);
     }
     cluster.run_ms(5000);
-    let (first, count) = (cluster.first_segment(0), cluster.segment_count(0));
+    let first = cluster.first_segment(0);
+    let count = cluster.segment_count(0);
     assert!(first > 10 && count < 6, "{count} segments from {first} on");
 }
 
@@ -156,7 +160,8 @@ fn trap_a_fetch_reads_what_it_takes_whatever_it_allows() {
     let cluster = &mut small(false, &[]);
     fill(cluster, 0..200_000, 1000);
     cluster.restart_all();
-    let (mut own, before) = (worker(cluster), cluster.read_bytes(0));
+    let mut own = worker(cluster);
+    let before = cluster.read_bytes(0);
     (0..100).for_each(|offset| assert_eq!(own.poll(cluster, 1).records, nth(1, [offset])));
     let read = cluster.read_bytes(0) - before;
     assert!((1..5 << 20).contains(&read), "{read} of 22 MB");

@@ -8,7 +8,8 @@ use hutong_testkit::shares::Got;
 #[test]
 fn trap_reminders_between_short_delays_share_their_delayed_ranges() {
     let cluster = &mut cramped(&[]);
-    let (mut own, mut count) = (worker(cluster), 0);
+    let mut own = worker(cluster);
+    let mut count = 0;
     for first in (0..600).step_by(2) {
         let dues = [now(cluster) + 80_000_000, now(cluster) + 1100];
         fill_with(cluster, first..first + 2, 2, |at| header(DELIVER_AT, dues[at as usize % 2]));
@@ -21,7 +22,8 @@ fn trap_reminders_between_short_delays_share_their_delayed_ranges() {
 #[test]
 fn delayed_ranges_grow_with_their_number_and_their_bound_is_reported() {
     let cluster = &mut cramped(&[]);
-    let (mut own, due) = (worker(cluster), now(cluster) + 60_000);
+    let mut own = worker(cluster);
+    let due = now(cluster) + 60_000;
     let mut stalled_after = |cluster: &mut Cluster, offsets| {
         fill_with(cluster, offsets, 50, |_| header(DELIVER_AT, due));
         own.poll(cluster, 1);
@@ -66,7 +68,8 @@ fn trap_a_record_that_keeps_failing_holds_up_no_other_retry() {
 fn trap_last_deliveries_come_alone_unless_they_pile_up() {
     for (one_in, piles_up) in [(100, false), (10, true)] {
         let cluster = &mut lone(&[]);
-        let (mut own, mut most) = (worker(cluster), 0);
+        let mut own = worker(cluster);
+        let mut most = 0;
         for first in (0..4000).step_by(20) {
             fill(cluster, first..first + 20, 20);
             let Got { records, .. } = own.poll(cluster, 500);

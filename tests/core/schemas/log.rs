@@ -19,7 +19,9 @@ fn reading(topic: RegistryTopic, from: i64) -> LogRequest {
 
 /// All values of the topic, and how many requests it took to read them.
 fn read_all(cluster: &mut Cluster, node: usize) -> (Vec<String>, usize) {
-    let (topic, mut values, mut from) = (topic(cluster, node), Vec::new(), 0);
+    let topic = topic(cluster, node);
+    let mut values = Vec::new();
+    let mut from = 0;
     for requests in 1.. {
         let LogAnswer::Read(part) = insist(cluster, node, topic.group, reading(topic, from)) else {
             break;
@@ -81,7 +83,8 @@ fn of_the_nodes_that_race_for_an_end_exactly_one_wins() {
 #[test]
 fn a_leader_that_is_cut_off_tells_nothing() {
     let mut cluster = Layout::Replicated.start();
-    let (old, topic) = (cluster.leader(), topic(&mut cluster, 0));
+    let old = cluster.leader();
+    let topic = topic(&mut cluster, 0);
     assert_eq!(append(&mut cluster, old, 0, "a"), LogAnswer::Appended);
     cluster.cut_off(old, true);
     let asked = [FIND, reading(topic, 0), appending(topic, 1, b"lost")];

@@ -106,7 +106,8 @@ fn the_count_of_restores_is_read_back_and_is_never_stored_as_zero() {
     let mut plain = Vec::new();
     Node::plain().cluster.catalog().encode(&mut plain);
     let with_count = |count: u8| [&[14, count, 0, 0, 0], &plain[..]].concat();
-    let (restored, mut again) = (Catalog::decode(&with_count(2)).unwrap(), Vec::new());
+    let restored = Catalog::decode(&with_count(2)).unwrap();
+    let mut again = Vec::new();
     restored.encode(&mut again);
     assert_eq!((restored.restores(), again), (2, with_count(2)));
     assert!(Catalog::decode(&with_count(0)).is_err());
@@ -116,8 +117,8 @@ fn the_count_of_restores_is_read_back_and_is_never_stored_as_zero() {
 fn a_client_learns_its_rights_on_any_name_without_a_denial() {
     let mut node = Node::guarded();
     node.grant(&[allow("ann", WRITE, On::Topic("new")), allow("ann", ALTER_CONFIGS, On::Cluster)]);
-    let (request, audited) =
-        (rights_fields::ask(&["new", "hidden", "a:b"]), node.cluster.audit.len());
+    let request = rights_fields::ask(&["new", "hidden", "a:b"]);
+    let audited = node.cluster.audit.len();
     let granted = Granted::of(&node.ask_as("ann", &request)).unwrap();
     let may = |operation| [0, 1, 2].map(|name| granted.on_name(name, operation));
     assert_eq!([may(Operation::Write), may(Operation::Describe)], [[true, false, false]; 2]);

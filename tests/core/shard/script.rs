@@ -298,7 +298,8 @@ impl Rig {
     /// records last in its next request, so that the others get their turn.
     fn drain(&mut self, client: u64, partitions: i64) {
         let mut next: Vec<(i32, i64)> = (0..partitions as i32).map(|number| (number, 0)).collect();
-        let (mut fetches, mut reads) = (0, 0);
+        let mut fetches = 0;
+        let mut reads = 0;
         (self.bytes_read, self.held) = (0, Some(Vec::new()));
         loop {
             let before = next.clone();
@@ -328,7 +329,8 @@ impl Rig {
             next.sort_by_key(|partition| !before.contains(partition));
         }
         self.held = None;
-        let (records, read) = (next.iter().map(|it| it.1).sum::<i64>(), self.bytes_read >> 20);
+        let records = next.iter().map(|it| it.1).sum::<i64>();
+        let read = self.bytes_read >> 20;
         self.lines.push(format!(
             "drained {records} records by {fetches} fetches, {read} MiB read, {reads} at once"
         ));

@@ -19,7 +19,8 @@ fn with_few_epochs(layout: Layout) -> Cluster {
 /// Uses a new epoch for each transaction, and aborts every third one.
 fn use_up_epochs(cluster: &mut Cluster, protocol: Protocol, transactions: usize, epoch_max: i16) {
     let mut producer = Producer::start(cluster, protocol);
-    let (mut used, mut expected) = (BTreeSet::new(), Vec::new());
+    let mut used = BTreeSet::new();
+    let mut expected = Vec::new();
     for number in 0..transactions {
         assert!((0..=epoch_max).contains(&producer.epoch), "{producer:?}");
         assert!(used.insert((producer.id, producer.epoch)), "{producer:?} again");

@@ -14,7 +14,8 @@ fn trap_01_a_late_end_does_not_end_the_next_transaction() {
         let coordinator = cluster.leader_of(NEAR);
         for commit in [true, false] {
             producer.send(cluster, FAR, "a");
-            let (slow, late) = (cluster.new_connection(coordinator), producer.end_request(commit));
+            let slow = cluster.new_connection(coordinator);
+            let late = producer.end_request(commit);
             assert_eq!(producer.try_end(cluster, commit), Ok(()));
             producer.send(cluster, FAR, "b");
             let version = producer.protocol.version::<EndTxnRequest>();

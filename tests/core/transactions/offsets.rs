@@ -167,7 +167,8 @@ fn a_member_that_is_replaced_while_its_request_waits_for_the_coordinator_stages_
     let producer = Producer::start(cluster, Protocol::V2);
     let group = Consumers::beside(cluster, FAR);
     let member = Member::from(group.join(cluster, "a", "").answer(cluster));
-    let (paused, coordinator) = (cluster.leader_of(NEAR), cluster.leader_of(FAR));
+    let paused = cluster.leader_of(NEAR);
+    let coordinator = cluster.leader_of(FAR);
     cluster.pause(paused, true);
     let request = member.signs(producer.offset_request(&group.0, NEAR, 5));
     let call = cluster.send(coordinator, 5, &request);

@@ -53,7 +53,8 @@ fn trap_10_the_next_transaction_is_neither_refused_nor_left_to_a_timer() {
     in_each(&LAYOUTS, |cluster, mut producer| {
         let mut expected = Vec::new();
         for number in 0..30 {
-            let (began, commit) = (cluster.now_ms(), number % 3 > 0);
+            let began = cluster.now_ms();
+            let commit = number % 3 > 0;
             assert_eq!(producer.send(cluster, FAR, &number.to_string()), 2 * number);
             assert_eq!(producer.try_end(cluster, commit), Ok(()));
             let steps = cluster.now_ms() - began;
@@ -113,8 +114,8 @@ fn trap_30_a_transactional_batch_is_answered_only_when_it_is_durable() {
         for acks in [-1, 1, 2] {
             cluster.stall_everywhere(Some(FAR));
             let request = producer.produce_request(cluster, &[FAR], &[record("b")]).with_acks(acks);
-            let (node, version) =
-                (cluster.leader_of(FAR), producer.protocol.version::<ProduceRequest>());
+            let node = cluster.leader_of(FAR);
+            let version = producer.protocol.version::<ProduceRequest>();
             let calls = [(); 2].map(|()| cluster.send(node, version, &request));
             for call in &calls {
                 assert_eq!(call.within(cluster, 100), None, "acks={acks}");

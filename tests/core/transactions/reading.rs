@@ -85,7 +85,9 @@ fn delivered(answer: &PartitionData, from: i64) -> (Vec<i64>, i64) {
     for marker in records.iter().filter(|record| is_abort(record)) {
         ranges.get_mut(&marker.producer_id).expect("the marker is listed").end = marker.offset;
     }
-    let (mut items, mut dropping, mut offsets) = (list.iter().peekable(), BTreeSet::new(), vec![]);
+    let mut items = list.iter().peekable();
+    let mut dropping = BTreeSet::new();
+    let mut offsets = vec![];
     for record @ Record { offset, producer_id, .. } in &records {
         assert!(*offset < answer.last_stable_offset);
         dropping.extend(items.next_if(|it| it.first_offset <= *offset).map(|it| it.producer_id.0));
@@ -104,7 +106,8 @@ fn delivered(answer: &PartitionData, from: i64) -> (Vec<i64>, i64) {
 
 /// Reads up to the stable offset. Returns the delivered offsets and the size of each answer.
 fn read_in_steps(cluster: &mut Cluster, mut from: i64, bytes: i32) -> (Vec<i64>, Vec<usize>) {
-    let (mut all, mut sizes) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut sizes = Vec::new();
     loop {
         let request = fetch_request(HERE, from, Committed).with_max_bytes(bytes);
         let call = cluster.send(0, if from % 2 == 0 { 4 } else { 12 }, &request);
@@ -233,7 +236,9 @@ enum Step {
 fn check_history(source: Source, steps: &[Step], bytes: i32) {
     let cluster = &mut source.start();
     let mut producers = producers::<3>(cluster);
-    let (mut open, mut visible, mut end) = ([const { Vec::new() }; 3], BTreeSet::new(), 0);
+    let mut open = [const { Vec::new() }; 3];
+    let mut visible = BTreeSet::new();
+    let mut end = 0;
     for step in steps {
         match *step {
             Step::Send(who, count) => {

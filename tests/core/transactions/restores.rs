@@ -37,7 +37,8 @@ fn restore(cluster: &mut Cluster, older: impl IntoIterator<Item = GroupCopy>) {
 
 /// The committed offset of a consumer group, and whether another one is staged.
 fn offset_of(cluster: &Cluster, group: &str, (topic, number): Partition) -> (Option<i64>, bool) {
-    let (catalog, groups) = (cluster.catalog(), cluster.shard(0).expect("it runs").groups());
+    let catalog = cluster.catalog();
+    let groups = cluster.shard(0).expect("it runs").groups();
     let key =
         catalog.topic(topic.as_bytes()).expect("a topic").partitions[number as usize].first_key;
     let store = &groups.get(catalog.coordinator_of(group)).unwrap().log.stores.consumer_groups;
@@ -72,8 +73,8 @@ fn a_coordinator_that_is_behind_gives_out_no_epoch_that_a_partition_has_seen() {
 #[test]
 fn a_new_commit_does_not_commit_what_an_earlier_producer_has_aborted() {
     in_each(&BOTH_WAYS, |cluster, mut old| {
-        let (coordinator, readers) =
-            (copy_beside(cluster, NEAR), cluster.id_beside(FAR, "readers"));
+        let coordinator = copy_beside(cluster, NEAR);
+        let readers = cluster.id_beside(FAR, "readers");
         old.send(cluster, FAR, "aborted");
         assert_eq!(old.try_stage(cluster, &old.offset_request(&readers, FAR, 1)), Ok(()));
         let member = copy_beside(cluster, FAR);
@@ -138,12 +139,13 @@ fn an_id_that_its_coordinator_does_not_know_yet_starts_after_its_transaction_has
 fn a_catalog_that_is_behind_gives_out_no_producer_id_and_no_partition_key_twice() {
     for layout in BOTH_WAYS {
         let cluster = &mut layout.start();
-        let (catalog, readers) = (copy_beside(cluster, THIRD), cluster.id_beside(FAR, "readers"));
+        let catalog = copy_beside(cluster, THIRD);
+        let readers = cluster.id_beside(FAR, "readers");
         // No catalog has given out the second one.
         for id in [1 << 53, i64::MAX] {
             let producer = record_batch::BatchProducer { id, epoch: 0, base_sequence: 0 };
-            let (node, mut request) =
-                (cluster.leader_of(FAR), produce_request(producer, b"a", "t", -1));
+            let node = cluster.leader_of(FAR);
+            let mut request = produce_request(producer, b"a", "t", -1);
             request.topic_data[0].partition_data[0].index = FAR.1;
             produced(&cluster.call(node, 11, &request)).expect("it is taken");
         }

@@ -46,8 +46,8 @@ fn the_loss_of_a_first_batch_is_noticed() {
 fn batches_keep_their_order_while_the_first_one_waits_for_the_coordinator() {
     in_each(&LAYOUTS, |cluster, mut producer| {
         producer.try_add(cluster, &[FAR]).expect("it is added");
-        let (node, version) =
-            (cluster.leader_of(FAR), producer.protocol.version::<ProduceRequest>());
+        let node = cluster.leader_of(FAR);
+        let version = producer.protocol.version::<ProduceRequest>();
         let connection = cluster.new_connection(node);
         let calls = [0, 1, 2, 3, 4].map(|sequence| {
             producer.sequences.insert(FAR, sequence);

@@ -39,7 +39,8 @@ fn compacted(layout: Layout, segment_bytes: u64) -> (Cluster, Producer) {
 
 /// The record's key is the first letter. Without more, it is a tombstone.
 fn keyed(text: &str) -> [NewRecord<'_>; 1] {
-    let (key, value) = (Some(&text.as_bytes()[..1]), (text.len() > 1).then_some(text.as_bytes()));
+    let key = Some(&text.as_bytes()[..1]);
+    let value = (text.len() > 1).then_some(text.as_bytes());
     [NewRecord { key, value, timestamp_delta_ms: 0 }]
 }
 

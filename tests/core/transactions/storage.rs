@@ -83,7 +83,8 @@ fn a_snapshot_has_open_and_aborted_transactions() {
 /// Writes large records to [`THIRD`] until they are refused.
 fn fill_group_0(cluster: &mut Cluster) {
     (0..cluster.node_count()).for_each(|node| cluster.limit_disk(node, 3));
-    let (full, filler) = (ErrorCode::KAFKA_STORAGE_ERROR, vec![b'x'; 30_000]);
+    let full = ErrorCode::KAFKA_STORAGE_ERROR;
+    let filler = vec![b'x'; 30_000];
     assert!((0..200).any(|_| cluster.produce_value(0, "t", -1, &filler) == Outcome::Error(full)));
 }
 

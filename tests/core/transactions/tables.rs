@@ -58,7 +58,8 @@ fn check(
     for (names, expected) in table {
         let row = STATES.map(|state| {
             let mut producer = producer_in(cluster, state, protocol);
-            let (before, epoch) = (cluster.describe(&producer.name), producer.epoch);
+            let before = cluster.describe(&producer.name);
+            let epoch = producer.epoch;
             match names {
                 Nothing => producer.go_on_as(-1, -1),
                 PresentEpoch => {}

@@ -127,7 +127,8 @@ fn the_offsets_of_a_share_group_come_from_the_leaders_of_its_queues() {
     for layout in [Layout::OneGroup, Layout::Shards, Layout::Nodes] {
         let cluster = &mut layout.start_with(|config| config.access.audit = true);
         let group = &cluster.id_beside(NEAR, "workers");
-        let (leader, mut request) = (cluster.leader_of(FAR), produce(&["t"], 10));
+        let leader = cluster.leader_of(FAR);
+        let mut request = produce(&["t"], 10);
         request.topic_data[0].partition_data[0].index = FAR.1;
         let finish_until = |cluster: &mut Cluster, jobs| {
             (0..jobs).for_each(|_| assert_eq!(errors(&cluster.call(leader, 9, &request)), [0; 0]));

@@ -80,7 +80,8 @@ fn start(cluster: &mut Cluster) -> i64 {
 /// Checks that each node tells this count, and that the changes then delete as many records.
 #[track_caller]
 fn assert_deletes(cluster: &mut Cluster, changes: &[Setting<'_>], count: u64) {
-    let (before, topic) = (start(cluster), Some("t".to_owned()));
+    let before = start(cluster);
+    let topic = Some("t".to_owned());
     let loss =
         Loss { topic, cause: LossCause::Retention, records: count, certainty: Certainty::Exact };
     for node in 0..cluster.node_count() {
@@ -106,9 +107,10 @@ fn aged(layout: Layout, settings: &[Setting<'_>]) -> Cluster {
 
 #[test]
 fn each_kind_of_change_deletes_as_many_records_as_it_has_said() {
-    let (forever, by_default) =
-        ((TOPIC, "retention.ms", "-1"), (On::Cluster, "log.retention.ms", "-1"));
-    let (hold, wait) = ("hutong.retention.hold", (TOPIC, "hutong.retention.queues", "wait"));
+    let forever = (TOPIC, "retention.ms", "-1");
+    let by_default = (On::Cluster, "log.retention.ms", "-1");
+    let hold = "hutong.retention.hold";
+    let wait = (TOPIC, "hutong.retention.queues", "wait");
     let cases: [(Setting<'_>, &[Setting<'_>], u64); 14] = [
         (forever, &[(TOPIC, "retention.ms", "1000")], 5),
         (forever, &[(TOPIC, "retention.ms", TWO_DAYS)], 3),
@@ -231,7 +233,8 @@ fn compaction_and_the_gaps_that_it_leaves_make_the_count_a_bound() {
 
 #[test]
 fn a_topic_in_the_trash_counts_if_it_would_be_purged_or_lose_records() {
-    let (cluster, hold) = (&mut Layout::OneGroup.start(), "hutong.retention.hold");
+    let cluster = &mut Layout::OneGroup.start();
+    let hold = "hutong.retention.hold";
     let told = |cluster: &mut Cluster, name, value| {
         let loss = losses(cluster, 0, &[(On::Cluster, name, value)]).pop();
         loss.inspect(|loss| assert_eq!(loss.cause, LossCause::InTrash)).map(|loss| loss.records)
@@ -274,7 +277,8 @@ fn a_shard_that_does_not_answer_holds_no_request_up_and_its_late_answer_does_no_
     cluster.hang(silent, |output| {
         matches!(output, Output::SendShard { message: ShardMessage::Losses { .. }, .. })
     });
-    let (shorter, began) = ([(TOPIC, "retention.ms", "1")], cluster.now_ms());
+    let shorter = [(TOPIC, "retention.ms", "1")];
+    let began = cluster.now_ms();
     assert_eq!(losses(cluster, 0, &shorter)[0].certainty, Certainty::Unknown);
     assert!(cluster.now_ms() - began < 5000, "the web UI waits that long");
     let told = cluster.call(0, 2, &replace(TOPIC, "segment.ms", "1000")).responses.remove(0);

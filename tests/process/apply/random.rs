@@ -38,7 +38,8 @@ fn any_file() -> impl Strategy<Value = String> {
             .prop_map(Option::unwrap_or_default)
     };
     let topic = |name: &str| {
-        let (heading, counts) = (format!("[topics.{name}]\n"), &[2, 2, 2, 2, 3][..]);
+        let heading = format!("[topics.{name}]\n");
+        let counts = &[2, 2, 2, 2, 3][..];
         let retention = maybe("settings.'retention.ms'", &["'1h'", "'9d'"]);
         let policy = maybe("settings.'cleanup.policy'", &["'delete'", "'compact'"]);
         (select(counts), retention, policy).prop_map(move |(count, retention, policy)| {
@@ -85,7 +86,8 @@ fn items(array: Option<&Value>) -> Vec<Value> {
 
 /// Reads a file or an export. A user's value is the name of the file with its password.
 fn facts_of(file: &str) -> Facts {
-    let (file, mut facts): (Table, _) = (toml::from_str(file).unwrap(), Facts::new());
+    let file: Table = toml::from_str(file).unwrap();
+    let mut facts = Facts::new();
     for (key, value) in entries(file.get("cluster")) {
         facts.insert(Fact::OfCluster { key }, text(&value));
     }
@@ -106,7 +108,8 @@ fn facts_of(file: &str) -> Facts {
     for acl in items(file.get("acls")) {
         for permission in ["allow", "deny"] {
             for operation in items(acl.get(permission)).iter().map(text) {
-                let (principal, topic) = (text(&acl["principal"]), text(&acl["topic"]));
+                let principal = text(&acl["principal"]);
+                let topic = text(&acl["topic"]);
                 let fact = Fact::Acl { principal, permission: permission.into(), operation, topic };
                 facts.insert(fact, String::new());
             }

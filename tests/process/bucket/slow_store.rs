@@ -38,7 +38,8 @@ impl Store {
     }
 
     fn serve(&self) -> SocketAddr {
-        let (listener, store) = (TcpListener::bind("127.0.0.1:0").unwrap(), self.clone());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let store = self.clone();
         let address = listener.local_addr().unwrap();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -106,7 +107,8 @@ fn send(mut to: &TcpStream, headers: &str, body: &[u8]) -> Option<()> {
 
 #[test]
 fn a_grace_time_that_is_raised_during_a_round_keeps_the_claims_that_were_within_it() {
-    let (store, dir) = (Store::default(), Scratch::new());
+    let store = Store::default();
+    let dir = Scratch::new();
     let keys = dir.path.join("keys");
     std::fs::write(&keys, "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=key").unwrap();
     let bucket =

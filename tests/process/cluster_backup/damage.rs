@@ -36,7 +36,8 @@ fn settled_node() -> Nodes {
 
 /// Harms each file of the backup in each way, in a copy of `top`. Then calls `after` with that.
 fn each_harm(top: &Path, backup: &str, after: impl Fn(&Path)) {
-    let (harmed, to) = (top.with_file_name("harmed"), top.with_file_name("restored"));
+    let harmed = top.with_file_name("harmed");
+    let to = top.with_file_name("restored");
     line(format!("cluster verify {}", top.display())).expect(0, "is whole");
     let files = paths_below(&top.join(backup)).into_iter().filter(|path| path.is_file());
     for file in files {
@@ -57,7 +58,8 @@ fn each_harm(top: &Path, backup: &str, after: impl Fn(&Path)) {
 
 #[test]
 fn each_damaged_file_is_named_and_the_next_backup_is_whole() {
-    let (nodes, dir) = (settled_node(), Scratch::new());
+    let nodes = settled_node();
+    let dir = Scratch::new();
     let place = dir.path.join("place");
     super::back_up(&nodes, &place, "").ok();
     assert!(place.join("000001/checksums").exists());
@@ -70,7 +72,8 @@ fn each_damaged_file_is_named_and_the_next_backup_is_whole() {
 #[test]
 fn each_kind_of_damaged_file_is_named_in_an_old_backup_without_checksums() {
     let dir = Scratch::new();
-    let (place, to) = (dir.path.join("backup"), dir.path.join("restored"));
+    let place = dir.path.join("backup");
+    let to = dir.path.join("restored");
     unpack("ad09c57/backup.tar.zst", &place);
     assert!(!place.join("000001/checksums").exists());
     for name in [
@@ -96,8 +99,10 @@ fn each_kind_of_damaged_file_is_named_in_an_old_backup_without_checksums() {
 
 #[test]
 fn each_damaged_file_of_the_copy_of_a_node_is_named() {
-    let (nodes, dir) = (settled_node(), Scratch::new());
-    let (from, to) = (nodes.all[0].data_dir(), dir.path.join("copy"));
+    let nodes = settled_node();
+    let dir = Scratch::new();
+    let from = nodes.all[0].data_dir();
+    let to = dir.path.join("copy");
     line(format!("backup {} {}", from.display(), to.display())).ok();
     each_harm(&to, "", |_| ());
     fs::write(to.join("checksums"), "rot").unwrap();
@@ -107,7 +112,8 @@ fn each_damaged_file_of_the_copy_of_a_node_is_named() {
 #[test]
 fn a_backup_of_an_earlier_release_is_verified_and_restored_and_its_place_takes_the_next() {
     let dir = Scratch::new();
-    let (place, data) = (dir.path.join("backup"), dir.path.join("data"));
+    let place = dir.path.join("backup");
+    let data = dir.path.join("data");
     unpack("ad09c57/backup.tar.zst", &place);
     let shown = place.display();
     line(format!("cluster verify {shown}")).expect(0, "is whole");

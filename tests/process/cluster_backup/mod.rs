@@ -33,7 +33,9 @@ fn restored(backups: &[&Path]) -> Nodes {
         Vec::from_iter((1..).zip(&ports).map(|(node, port)| format!("{node}@127.0.0.1:{port}")));
     let all = backups.iter().enumerate().map(|(at, backup)| {
         let node = Broker::member(at, &ports);
-        let (from, to, peers) = (backup.display(), node.data_dir(), peers.join(","));
+        let from = backup.display();
+        let to = node.data_dir();
+        let peers = peers.join(",");
         let words =
             format!("cluster restore {from} {} --node-id {} --peers {peers}", to.display(), at + 1);
         line(words).expect(0, "the cluster test as of");
@@ -65,7 +67,8 @@ fn read_mib(said: &str) -> f64 {
 
 #[test]
 fn four_nodes_are_backed_up_twice_and_restored_onto_one_and_onto_five() {
-    let (mut nodes, dir) = (Nodes::start(4, &["--journal-bytes", "0"]), Scratch::new());
+    let mut nodes = Nodes::start(4, &["--journal-bytes", "0"]);
+    let dir = Scratch::new();
     let place = dir.path.join("backups");
     run(
         &nodes,
@@ -118,10 +121,13 @@ fn four_nodes_are_backed_up_twice_and_restored_onto_one_and_onto_five() {
 
 #[test]
 fn no_transaction_is_in_a_backup_in_part() {
-    let (nodes, dir) = (Nodes::start(3, &["--groups", "7"]), Scratch::new());
-    let (place, at) = (dir.path.join("backups"), nodes.bootstrap());
+    let nodes = Nodes::start(3, &["--groups", "7"]);
+    let dir = Scratch::new();
+    let place = dir.path.join("backups");
+    let at = nodes.bootstrap();
     ask(&at, "topic create t --partitions 6").ok();
-    let (is_done, committed) = (AtomicBool::new(false), AtomicU64::new(0));
+    let is_done = AtomicBool::new(false);
+    let committed = AtomicU64::new(0);
     let transact = |id: usize| {
         let producer: BaseProducer = config(&at)
             .set("transactional.id", id.to_string())

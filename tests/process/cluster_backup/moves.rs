@@ -7,8 +7,10 @@ use crate::program::ask;
 
 #[test]
 fn backups_beside_moves_and_beside_a_target_without_a_leader_have_each_record_once() {
-    let (mut nodes, dir) = (Nodes::start(3, &["--groups", "3"]), Scratch::new());
-    let (place, at) = (dir.path.join("place"), nodes.bootstrap());
+    let mut nodes = Nodes::start(3, &["--groups", "3"]);
+    let dir = Scratch::new();
+    let place = dir.path.join("place");
+    let at = nodes.bootstrap();
     run(&nodes, "hutong topic create t --partitions 3; seq 300 | hutong produce t");
     let records = "hutong consume t --until-end --json | sort";
     let before = run(&nodes, records);

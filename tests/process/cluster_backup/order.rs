@@ -23,7 +23,8 @@ const GROUPS: [&str; 2] = ["a", "b"];
 fn slow_proxy(from: u16, to: u16) {
     let listener = TcpListener::bind(("127.0.0.1", from)).unwrap();
     let pump = |from: &TcpStream, to: &TcpStream, delay_ms| {
-        let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+        let mut from = from.try_clone().unwrap();
+        let mut to = to.try_clone().unwrap();
         thread::spawn(move || {
             let mut bytes = vec![0; 1 << 20];
             while let Ok(read @ 1..) = from.read(&mut bytes) {
@@ -44,7 +45,8 @@ fn slow_proxy(from: u16, to: u16) {
 /// Writes the result of each record, and commits its offset once that is acknowledged.
 fn work(at: &str, goes_on: &dyn Fn() -> bool) {
     let ledger = Ledger::default();
-    let (producer, members) = (producer(at, &[], &ledger), GROUPS.map(|it| member(at, it)));
+    let producer = producer(at, &[], &ledger);
+    let members = GROUPS.map(|it| member(at, it));
     for done in (1..).take_while(|_| goes_on()) {
         send(&producer, "out", done % 2, &done.to_string());
         wait_until("it is acknowledged", LONG_PATIENCE, || ledger.count() == done as usize);
@@ -55,7 +57,8 @@ fn work(at: &str, goes_on: &dyn Fn() -> bool) {
 
 #[test]
 fn no_backup_has_an_offset_without_the_result_that_was_acknowledged_before_it() {
-    let (dir, [slow, far, near]) = (Scratch::new(), [2; 3].map(free_ports));
+    let dir = Scratch::new();
+    let [slow, far, near] = [2; 3].map(free_ports);
     let serve = format!(
         "serve --data-dir node --shards 2 --no-pin --no-page --segment-bytes 32MiB \
          --listeners FAR://127.0.0.1:{far},NEAR://127.0.0.1:{near} \

@@ -18,8 +18,11 @@ fn lone(flags: &[&str]) -> Nodes {
 
 #[test]
 fn a_cluster_that_was_formed_anew_is_refused_and_one_that_was_restored_is_not() {
-    let (old, new, dir) = (lone(&[]), lone(&[]), Scratch::new());
-    let (place, other) = (dir.path.join("place"), dir.path.join("other"));
+    let old = lone(&[]);
+    let new = lone(&[]);
+    let dir = Scratch::new();
+    let place = dir.path.join("place");
+    let other = dir.path.join("other");
     for nodes in [&old, &new] {
         run(nodes, "seq 3 | hutong produce t");
     }
@@ -35,7 +38,8 @@ fn a_cluster_that_was_formed_anew_is_refused_and_one_that_was_restored_is_not() 
 
 #[test]
 fn groups_without_a_leader_only_stop_a_backup_if_they_have_partitions() {
-    let (mut nodes, dir) = (Nodes::start(3, &["--groups", "2"]), Scratch::new());
+    let mut nodes = Nodes::start(3, &["--groups", "2"]);
+    let dir = Scratch::new();
     let place = dir.path.join("place");
     run(
         &nodes,
@@ -47,7 +51,8 @@ fn groups_without_a_leader_only_stop_a_backup_if_they_have_partitions() {
     });
     nodes.all[2].kill();
     run(&nodes, "seq 4 5 | hutong produce t");
-    let (from, to) = (nodes.all[0].data_dir(), dir.path.join("copy"));
+    let from = nodes.all[0].data_dir();
+    let to = dir.path.join("copy");
     let copy = || ask(&nodes.bootstrap(), &format!("backup {} {}", from.display(), to.display()));
     back_up(&nodes, &place, "").expect_line(1, "has no leader that answers: try again");
     copy().expect_line(1, "has no leader, who would know");
@@ -65,11 +70,13 @@ fn groups_without_a_leader_only_stop_a_backup_if_they_have_partitions() {
 #[test]
 fn a_backup_that_fills_its_disk_gives_all_space_back() {
     let Some(disk) = SmallDisk::mount() else { return };
-    let (nodes, place) = (lone(&[]), disk.path().join("place"));
+    let nodes = lone(&[]);
+    let place = disk.path().join("place");
     let mut client = nodes.all[0].with_topic("t", 1, &[]);
     back_up(&nodes, &place, "").ok();
     let used = || paths_below(&place).iter().map(|it| it.metadata().unwrap().blocks()).sum::<u64>();
-    let (before, ballast) = (used(), disk.path().join("ballast"));
+    let before = used();
+    let ballast = disk.path().join("ballast");
     system("fallocate", &["--length", "1T", ballast.to_str().unwrap()]).unwrap_err();
     let file = File::options().write(true).open(&ballast).unwrap();
     file.set_len(file.metadata().unwrap().len() - (4 << 20)).unwrap();
@@ -84,7 +91,8 @@ fn a_backup_that_fills_its_disk_gives_all_space_back() {
 
 #[test]
 fn a_backup_that_cannot_catch_up_fails_in_time() {
-    let (nodes, dir) = (lone(&["--groups", "1"]), Scratch::new());
+    let nodes = lone(&["--groups", "1"]);
+    let dir = Scratch::new();
     let mut client = nodes.all[0].with_topic("t", 1, &[]);
     let _load = Background::start(move |goes_on| {
         for offset in (0..).take_while(|_| goes_on()) {
@@ -95,7 +103,8 @@ fn a_backup_that_cannot_catch_up_fails_in_time() {
     // Each look for new entries reads a mebibyte, and so takes longer than is allowed.
     let ran = back_up(&nodes, &dir.path, "--per-second 512KiB --catch-up-for 1");
     ran.expect_line(1, "hasn't caught up with the producers in 1 s");
-    let (from, to) = (nodes.all[0].data_dir(), dir.path.join("copy"));
+    let from = nodes.all[0].data_dir();
+    let to = dir.path.join("copy");
     line(format!("backup {} {} --per-second 4MiB --catch-up-for 1", from.display(), to.display()))
         .expect_line(1, "hasn't caught up");
     assert_eq!(paths_below(&dir.path), [dir.path.join("lock")]);

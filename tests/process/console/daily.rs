@@ -259,7 +259,8 @@ fn misspelt_names(at: &str) {
 #[test]
 fn sizes_and_offsets_are_told_of_more_topics_than_fit_into_a_request() {
     let broker = Broker::small(1, &[]);
-    let (at, mut client) = (&broker.address(), broker.client());
+    let at = &broker.address();
+    let mut client = broker.client();
     let names = Vec::from_iter((0..17_000).map(|number| format!("{number:0249}")));
     for some in names.chunks(1000) {
         let mut request = crate::raw::create_topic("", 1, &[]);

@@ -96,7 +96,8 @@ fn each_record_arrives_once_and_in_order_while_each_node_dies() {
     }
     producer.ends_with(0);
     assert!(sorted_numbers(&consume(at, "t")).into_iter().eq(0..7 * STEP));
-    let (printed, mut last) = (alone.interrupt(), std::collections::BTreeMap::new());
+    let printed = alone.interrupt();
+    let mut last = std::collections::BTreeMap::new();
     assert_eq!(printed.lines().count(), 7 * STEP);
     for (partition, number) in printed.lines().filter_map(|line| line.split_once(':')) {
         let number: usize = number.parse().unwrap();

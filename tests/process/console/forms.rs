@@ -72,7 +72,8 @@ fn json_comes_back_in_every_codec(at: &str) {
 }
 
 fn text_as_editors_save_it(at: &str) {
-    let (dir, text) = (Scratch::new(), "\u{feff}é上\r\n\r\n🏮");
+    let dir = Scratch::new();
+    let text = "\u{feff}é上\r\n\r\n🏮";
     let utf16 = |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect::<Vec<_>>();
     let file = dir.path.join("windows.txt");
     std::fs::write(&file, utf16(u16::to_le_bytes)).unwrap();
@@ -104,7 +105,8 @@ fn positions(at: &str) {
 
 fn large_records(at: &str) {
     run(at, "topic create large --partitions 1 --config max.message.bytes=2000");
-    let (small, large) = (keyed(0..500), "x".repeat(10_000_000) + "\n");
+    let small = keyed(0..500);
+    let large = "x".repeat(10_000_000) + "\n";
     let mut refused = Tool::start(at, "produce large");
     refused.feed(&small).feed(&large).ends_with(1);
     let said = refused.said();
@@ -156,7 +158,8 @@ fn terminal() -> (File, File) {
     let open = |path: &str| {
         File::options().read(true).write(true).custom_flags(libc::O_NOCTTY).open(path).unwrap()
     };
-    let (screen, mut number) = (open("/dev/ptmx"), 0u32);
+    let screen = open("/dev/ptmx");
+    let mut number = 0u32;
     // SAFETY: the descriptor is open, and TIOCGPTN writes one `u32`.
     unsafe {
         assert_eq!(libc::unlockpt(screen.as_raw_fd()), 0);

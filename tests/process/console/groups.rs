@@ -21,11 +21,13 @@ fn sum(group: &Value, field: &str) -> usize {
 #[test]
 fn only_what_is_written_out_is_committed() {
     let broker = Broker::start(1, &[]);
-    let (at, line) = (&broker.address(), format!("consume t -g {GROUP}"));
+    let at = &broker.address();
+    let line = format!("consume t -g {GROUP}");
     produce(at, "t -p 0", keyed(0..50_000));
     // Nobody empties this pipe, so the command is stuck in a write when it is interrupted.
     let mut stuck = Tool::start_into(at, &line, Some(Stdio::piped()));
-    let (mut pipe, mut printed) = (stuck.child.0.stdout.take().unwrap(), String::new());
+    let mut pipe = stuck.child.0.stdout.take().unwrap();
+    let mut printed = String::new();
     (&mut pipe).take(100_000).read_to_string(&mut printed).unwrap();
     stuck.interrupt();
     pipe.read_to_string(&mut printed).unwrap();
@@ -44,7 +46,8 @@ fn a_paused_consumer_reads_a_topic_that_was_made_anew_from_its_beginning() {
     produce(at, "t -p 0", keyed(0..5));
     let mut consumers = ["consume t".to_owned(), format!("consume t -g {GROUP}")]
         .map(|line| Tool::start(at, &line));
-    let (mut expected, mut count) = (keyed(0..5), 5);
+    let mut expected = keyed(0..5);
+    let mut count = 5;
     // The new topic has as many records as the old one, then more, and then fewer.
     for numbers in [10..15, 20..40, 50..52] {
         consumers[1].wait_for_lines(expected.lines().count());
@@ -70,7 +73,8 @@ fn a_paused_consumer_reads_a_topic_that_was_made_anew_from_its_beginning() {
 #[test]
 fn an_offset_of_a_deleted_topic_is_not_committed_for_the_new_one() {
     let broker = Broker::start(1, &["--group-initial-rebalance-delay-ms", "0"]);
-    let (at, line) = (&broker.address(), format!("t -g {GROUP}"));
+    let at = &broker.address();
+    let line = format!("t -g {GROUP}");
     produce(at, "t -p 0", format!("{}\n", "x".repeat(9999)).repeat(30));
     let mut slow = Tool::start_into(at, &format!("consume {line} -e"), Some(Stdio::piped()));
     let mut pipe = slow.child.0.stdout.take().unwrap();

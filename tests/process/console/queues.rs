@@ -86,7 +86,8 @@ fn a_queue_is_shown_everywhere_and_can_be_reset_and_deleted() {
     assert_eq!(counts(&browser.get("group?group=g")["rows"][0]), expected);
     assert_eq!(column(&browser.get("groups")["rows"], "lag"), json!([3]));
     wait_until("the metrics have the queue", PATIENCE, || {
-        let (scrape, group) = (Scrape::of(&broker), ("share_group", "g"));
+        let scrape = Scrape::of(&broker);
+        let group = ("share_group", "g");
         let records = |state| scrape.sum("hutong_queue_records", &[group, ("state", state)]);
         let accepted = scrape.sum("hutong_queue_records_total", &[group, ("fate", "accepted")]);
         let age = scrape.sum("hutong_queue_longest_wait_time_seconds", &[group]);

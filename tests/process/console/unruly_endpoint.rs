@@ -71,7 +71,8 @@ struct Endpoint {
 
 impl Endpoint {
     fn new(seed: u64) -> Endpoint {
-        let (mut random, mut troubles) = (fastrand::Rng::with_seed(seed), TROUBLES.to_vec());
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut troubles = TROUBLES.to_vec();
         random.shuffle(&mut troubles);
         let keys = random.choose_multiple(0..KEYS, BAD_JOBS.len());
         let bad = keys.into_iter().map(|key| (key, random.usize(..4))).zip(BAD_JOBS).collect();
@@ -120,7 +121,8 @@ fn serve(endpoint: &Mutex<Endpoint>, mut socket: TcpStream) -> Option<()> {
         let job = (key, str::from_utf8(&request.body).unwrap().parse().unwrap());
         socket = request.stream;
         let mut state = endpoint.lock().unwrap();
-        let (answer, work_ms) = (state.decide(job), state.random.u64(..10));
+        let answer = state.decide(job);
+        let work_ms = state.random.u64(..10);
         state.running.insert(job, socket.try_clone().unwrap());
         drop(state);
         thread::sleep(Duration::from_millis(work_ms));
@@ -162,8 +164,10 @@ fn listen(endpoint: Arc<Mutex<Endpoint>>, port: u16) -> Background {
 #[test]
 fn each_sound_job_is_done_in_the_order_of_its_key_and_only_bad_ones_die() {
     let seed = std::env::var("HUTONG_WORKER_SEED").map_or(1, |seed| seed.parse().unwrap());
-    let (broker, port) = (Broker::start(1, &[]), free_ports(1));
-    let (at, endpoint) = (&broker.address(), Arc::new(Mutex::new(Endpoint::new(seed))));
+    let broker = Broker::start(1, &[]);
+    let port = free_ports(1);
+    let at = &broker.address();
+    let endpoint = Arc::new(Mutex::new(Endpoint::new(seed)));
     run(at, "topic create t --partitions 2");
     run(at, "topic create dlq.t --config errors.deadletterqueue.group.enable=true");
     run(at, "group alter g --config hutong.order=key --config share.delivery.count.limit=8");
@@ -178,7 +182,8 @@ fn each_sound_job_is_done_in_the_order_of_its_key_and_only_bad_ones_die() {
     wait_until("the worker ends", LONG_PATIENCE, || worker.child.0.try_wait().unwrap().is_some());
     worker.ends_with(0);
 
-    let (mut state, said) = (endpoint.lock().unwrap(), worker.said());
+    let mut state = endpoint.lock().unwrap();
+    let said = worker.said();
     assert_eq!(state.troubles, []);
     for key in 0..KEYS {
         let sound = (0..STEPS).filter(|step| !state.bad.contains_key(&(key, *step)));

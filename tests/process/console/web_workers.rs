@@ -98,7 +98,8 @@ fn worker(at: &str, port: u16, options: &str) -> Tool {
 #[test]
 fn the_web_worker_of_the_manual_works_as_written() {
     let Some(()) = or_skip("the manual's web worker", system("python3", &["-V"])) else { return };
-    let (broker, lines) = (Broker::start(1, &[]), block("docs/use/queues.md", 2));
+    let broker = Broker::start(1, &[]);
+    let lines = block("docs/use/queues.md", 2);
     assert!(lines.lines().count() <= 10);
     let ran = script(&broker.address(), &lines.replace("8000", &free_ports(1).to_string()));
     ran.expect(0, "ann b'welcome'");
@@ -107,7 +108,8 @@ fn the_web_worker_of_the_manual_works_as_written() {
 
 #[test]
 fn a_record_arrives_as_data_whatever_it_holds() {
-    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let broker = Broker::start(1, &[]);
+    let app = App::at(0);
     let at = &broker.address();
     run(at, "group alter g --config hutong.backoff.ms=1h");
     let headers = r#"[{"key":"Host","value":"a&b=+"},{"key":"ü","value":null}]"#;
@@ -135,7 +137,8 @@ fn a_record_arrives_as_data_whatever_it_holds() {
 
 #[test]
 fn the_answer_decides_and_a_request_without_one_is_ended() {
-    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let broker = Broker::start(1, &[]);
+    let app = App::at(0);
     let at = &broker.address();
     run(at, NO_BACKOFF);
     produce(at, "t", "a\n");
@@ -162,7 +165,8 @@ fn the_answer_decides_and_a_request_without_one_is_ended() {
 
 #[test]
 fn an_endpoint_that_is_down_or_busy_uses_up_no_deliveries() {
-    let (broker, port) = (Broker::start(1, &[]), free_ports(1));
+    let broker = Broker::start(1, &[]);
+    let port = free_ports(1);
     let at = &broker.address();
     produce(at, "t", "a\nb\n");
     let [_, mut worker] = [true, false].map(|is_killed| {
@@ -187,7 +191,8 @@ fn an_endpoint_that_is_down_or_busy_uses_up_no_deliveries() {
 
 #[test]
 fn a_job_that_alone_is_turned_away_is_released() {
-    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let broker = Broker::start(1, &[]);
+    let app = App::at(0);
     let at = &broker.address();
     run(at, NO_BACKOFF);
     produce(at, "t", "bad\n");
@@ -204,7 +209,8 @@ fn a_job_that_alone_is_turned_away_is_released() {
 
 #[test]
 fn a_success_counts_when_its_body_is_complete() {
-    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let broker = Broker::start(1, &[]);
+    let app = App::at(0);
     let at = &broker.address();
     run(at, "group alter g --config hutong.order=key");
     run(at, NO_BACKOFF);
@@ -231,7 +237,8 @@ fn a_success_counts_when_its_body_is_complete() {
 #[test]
 fn an_answer_counts_although_it_comes_before_a_large_job_is_read() {
     const BYTES: usize = 900_000;
-    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let broker = Broker::start(1, &[]);
+    let app = App::at(0);
     // With loopback's large segments, the kernels would take the whole request at once.
     setsockopt(&app.0, sockopt::TcpMaxSeg, &1460).unwrap();
     setsockopt(&app.0, sockopt::RcvBuf, &16_384).unwrap();
@@ -257,7 +264,8 @@ fn an_answer_counts_although_it_comes_before_a_large_job_is_read() {
 
 #[test]
 fn a_success_with_a_folded_header_or_a_chunk_extension_accepts_its_job() {
-    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let broker = Broker::start(1, &[]);
+    let app = App::at(0);
     let at = &broker.address();
     produce(at, "t", "a\nb\n");
     let mut worker = worker(at, app.port(), "--until-end");
@@ -273,7 +281,8 @@ fn a_success_with_a_folded_header_or_a_chunk_extension_accepts_its_job() {
 
 #[test]
 fn the_login_is_decoded_and_the_type_and_a_date_to_retry_count() {
-    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let broker = Broker::start(1, &[]);
+    let app = App::at(0);
     let at = &broker.address();
     produce(at, "t", "a\n");
     let url = format!("http://shop:a%2Fb%23c@127.0.0.1:{}#part", app.port());
@@ -283,7 +292,8 @@ fn the_login_is_decoded_and_the_type_and_a_date_to_retry_count() {
     assert_eq!(request.head[0], "POST / HTTP/1.1");
     assert_eq!(request.header("authorization"), Some("Basic c2hvcDphL2IjYw=="));
     assert_eq!(request.header("content-type"), Some("text/csv"));
-    let (day, refused) = ("Sun, 01 Mar 2020 12:00", Instant::now());
+    let day = "Sun, 01 Mar 2020 12:00";
+    let refused = Instant::now();
     let dates = format!("Date: {day}:00 GMT\r\nRetry-After: {day}:02 GMT");
     write!(request.stream, "HTTP/1.1 503 No\r\n{dates}\r\n\r\n").unwrap();
     app.next().is("a", 1).answer(200);
@@ -293,7 +303,8 @@ fn the_login_is_decoded_and_the_type_and_a_date_to_retry_count() {
 
 #[test]
 fn a_server_with_one_thread_that_keeps_connections_gets_all_jobs() {
-    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let broker = Broker::start(1, &[]);
+    let app = App::at(0);
     let at = &broker.address();
     produce(at, "t", "a\n".repeat(20));
     let mut worker = worker(at, app.port(), "--jobs 4 --until-end");
@@ -322,12 +333,16 @@ fn a_port_that_stays_closed_ends_the_worker_after_its_outage_timeout() {
 
 #[test]
 fn over_https_a_job_waits_for_a_certificate_that_is_trusted() {
-    let (broker, app, dir) = (Broker::start(1, &[]), App::at(0), Scratch::new());
-    let (at, file) = (&broker.address(), dir.path.join("ca.pem"));
+    let broker = Broker::start(1, &[]);
+    let app = App::at(0);
+    let dir = Scratch::new();
+    let at = &broker.address();
+    let file = dir.path.join("ca.pem");
     let [unknown, trusted] = [(); 2].map(|()| {
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         std::fs::write(&file, made.cert.pem()).unwrap();
-        let (chain, key) = (vec![made.cert.der().clone()], made.signing_key.serialize_der());
+        let chain = vec![made.cert.der().clone()];
+        let key = made.signing_key.serialize_der();
         let config = ServerConfig::builder_with_provider(default_provider().into());
         let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         Arc::new(config.with_single_cert(chain, key.try_into().unwrap()).unwrap())

@@ -37,7 +37,8 @@ fn wait_for_running(worker: &Tool, deliveries: &[u32]) {
 
 #[test]
 fn the_ordered_queue_of_the_manual_works_as_written() {
-    let (broker, lines) = (Broker::start(1, &[]), block("docs/use/queues.md", 5));
+    let broker = Broker::start(1, &[]);
+    let lines = block("docs/use/queues.md", 5);
     assert!(lines.lines().count() <= 10);
     let said = script(&broker.address(), &lines).expect(0, "delivery 1 of offset 1");
     for customer in ["ann ", "bob "] {
@@ -155,8 +156,10 @@ fn an_ended_command_leaves_no_process_in_any_group_or_session() {
 
 #[test]
 fn a_command_that_fails_for_all_jobs_costs_none_of_them() {
-    let (broker, dir) = (Broker::start(1, &[]), Scratch::new());
-    let (at, mended) = (&broker.address(), dir.path.join("mended"));
+    let broker = Broker::start(1, &[]);
+    let dir = Scratch::new();
+    let at = &broker.address();
+    let mended = dir.path.join("mended");
     run(at, "group alter g --config hutong.backoff.ms=10 --config share.delivery.count.limit=10");
     produce(at, "t -K :", keyed(0..40));
     let job = format!("[ -e {} ] && echo $(cat)", mended.display());
@@ -243,10 +246,12 @@ fn forward(listener: TcpListener, broker: String) -> Arc<Mutex<Vec<TcpStream>>> 
 
 #[test]
 fn lost_connections_cost_a_running_job_no_delivery() {
-    let (listener, dir) = (TcpListener::bind("127.0.0.1:0").unwrap(), Scratch::new());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let dir = Scratch::new();
     let at = &listener.local_addr().unwrap().to_string();
     let broker = Broker::start(1, &["--advertise", at]);
-    let (sockets, go) = (forward(listener, broker.address()), dir.path.join("go"));
+    let sockets = forward(listener, broker.address());
+    let go = dir.path.join("go");
     run(at, "group alter g --config hutong.order=key --config share.delivery.count.limit=2");
     produce(at, "t -K :", "ann:pay\nann:ship\n");
     let job = format!("cat; echo; until [ -e {} ]; do sleep 0.1; done", go.display());
@@ -268,7 +273,8 @@ fn lost_connections_cost_a_running_job_no_delivery() {
 #[test]
 fn records_stay_locked_while_standard_output_is_blocked() {
     let broker = Broker::start(1, &[]);
-    let (at, lines) = (&broker.address(), format!("{}\n", "x".repeat(9999)).repeat(30));
+    let at = &broker.address();
+    let lines = format!("{}\n", "x".repeat(9999)).repeat(30);
     run(at, SHORT_LOCK);
     produce(at, "t", &lines);
     let (mut reader, writer) = std::io::pipe().unwrap();

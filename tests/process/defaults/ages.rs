@@ -22,7 +22,8 @@ fn wait_for_retention(node: &Broker, witness: &str) {
 #[test]
 fn records_with_old_timestamps_stay_at_their_source_and_in_a_promoted_copy() {
     let [source, target] = [(); 2].map(|()| Broker::small(1, &[]).with_timings(OFTEN));
-    let (from, to) = (source.address(), target.address());
+    let from = source.address();
+    let to = target.address();
     let said = produce(&from, "t --json", "{\"timestamp\":1500000000000,\"value\":\"old\"}\n");
     assert!(!said.contains("retention"), "{said}");
     let mirror = Tool::start(&to, &format!("mirror run --from {from} --topics t"));
@@ -40,7 +41,8 @@ fn records_with_old_timestamps_stay_at_their_source_and_in_a_promoted_copy() {
 #[test]
 fn restored_records_stay_and_the_named_hold_keeps_them_longer() {
     for is_copy in [false, true] {
-        let (old, dir) = (Broker::small(1, &[]).with_timings("retention=3600000"), Scratch::new());
+        let old = Broker::small(1, &[]).with_timings("retention=3600000");
+        let dir = Scratch::new();
         let [backup, data] = ["backup", "data"].map(|name| dir.path.join(name));
         let [backup, data] = [&backup, &data].map(|path| path.to_str().unwrap());
         run(&old.address(), "topic create t --config retention.ms=1");

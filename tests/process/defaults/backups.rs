@@ -17,7 +17,8 @@ fn fill(at: &str) {
 
 #[test]
 fn the_backup_of_a_damaged_single_node_waits_for_no_repair() {
-    let (broker, dir) = (Broker::small(1, &[]), Scratch::new());
+    let broker = Broker::small(1, &[]);
+    let dir = Scratch::new();
     let at = &broker.address();
     fill(at);
     FilePosition::find(&broker.data_dir(), ROTTEN).flip();
@@ -29,7 +30,8 @@ fn the_backup_of_a_damaged_single_node_waits_for_no_repair() {
 
 #[test]
 fn a_backup_says_that_it_waits_for_a_repair() {
-    let (nodes, dir) = (Nodes::start(3, &[]), Scratch::new());
+    let nodes = Nodes::start(3, &[]);
+    let dir = Scratch::new();
     let at = &nodes.bootstrap();
     fill(at);
     wait_until("all nodes have the record", PATIENCE, || {
@@ -44,13 +46,15 @@ fn a_backup_says_that_it_waits_for_a_repair() {
 
 #[test]
 fn the_copy_of_a_node_that_lacks_a_partition_fails_unless_it_may_be_partial() {
-    let (nodes, dir) = (Nodes::start(3, &[]), Scratch::new());
+    let nodes = Nodes::start(3, &[]);
+    let dir = Scratch::new();
     let at = &nodes.bootstrap();
     run(at, "cluster config set hutong.replication.factor.exact=true");
     run(at, "topic create few --replication-factor 1 --partitions 6");
     fill(at);
     let copy = |name: &str, options: &str| {
-        let (from, to) = (nodes.all[0].data_dir(), dir.path.join(name));
+        let from = nodes.all[0].data_dir();
+        let to = dir.path.join(name);
         ask(at, &format!("backup {} {} {options}", from.display(), to.display()))
     };
     wait_until("all groups are led", PATIENCE, || ask(at, "cluster status").is_ok());

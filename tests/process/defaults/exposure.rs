@@ -45,7 +45,9 @@ impl Logins {
     fn peer_flags(&self) -> String {
         let ca = Ca::new(&self.dir.path, "nodes");
         let own = ca.issue("node");
-        let (ca, certificate, key) = (ca.path(), own.certificate, own.key);
+        let ca = ca.path();
+        let certificate = own.certificate;
+        let key = own.key;
         format!("--peer-ca {ca} --peer-certificate {certificate} --peer-key {key}")
     }
 
@@ -129,7 +131,8 @@ fn all_nodes_of_a_new_cluster_serve_with_acls_on() {
 
 #[test]
 fn a_first_start_that_has_failed_leaves_the_cluster_new() {
-    let (logins, port) = (Logins::new(), free_ports(1));
+    let logins = Logins::new();
+    let port = free_ports(1);
     let mut node = Broker::member(0, &[port]).with_flags(&words(&logins.flags(SASL)));
     let taken = std::net::TcpListener::bind(node.address()).unwrap();
     assert!(node.try_start().unwrap_err().contains("the port is in use"));
@@ -167,7 +170,8 @@ fn open_entries(dir: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn other_users_get_no_rights_in_prepared_directories() {
-    let (home, dir) = (Scratch::new(), Scratch::new());
+    let home = Scratch::new();
+    let dir = Scratch::new();
     let prepared = ["copy", "backups", "restored"].map(|name| dir.path.join(name));
     let data = home.path.join("data");
     for path in prepared.iter().chain([&data]) {

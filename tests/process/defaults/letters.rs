@@ -106,7 +106,8 @@ fn a_job_that_is_sent_back_undoes_no_change_of_its_key() {
 
 #[test]
 fn a_file_of_apply_neither_lists_nor_deletes_an_automatic_topic() {
-    let (broker, dir) = (Broker::start(1, &[]), Scratch::new());
+    let broker = Broker::start(1, &[]);
+    let dir = Scratch::new();
     let at = &broker.address();
     produce(at, "t", "job\n");
     reject_all(at, "g", "t");

@@ -139,7 +139,8 @@ fn an_acl_of_two_sources_goes_when_both_lack_it() {
         std::mem::swap(&mut sites.source, &mut other);
         listed(&sites.target)
     };
-    let (add, remove) = (["deny guest read --topic *"], ["remove guest --all --deny"]);
+    let add = ["deny guest read --topic *"];
+    let remove = ["remove guest --all --deny"];
     assert_eq!([in_turn(&add), in_turn(&add), in_turn(&remove)], ["-guest *"; 3]);
     assert_eq!(in_turn(&remove), "");
 }

@@ -64,8 +64,10 @@ fn the_commands_count_and_read_the_records_of_a_new_partition() {
 
 #[test]
 fn a_mirror_copies_where_a_group_begins_a_new_partition() {
-    let (source, target) = (with_new_partition(), Broker::small(1, &[]));
-    let (east, west) = (&source.address(), &target.address());
+    let source = with_new_partition();
+    let target = Broker::small(1, &[]);
+    let east = &source.address();
+    let west = &target.address();
     let _mirror = Tool::start(west, &format!("mirror run --from {east}"));
     let has = |wanted: &[(i64, i64)]| {
         wait_until("the offsets are copied", LONG_PATIENCE, || positions(west) == wanted);
@@ -80,8 +82,10 @@ fn a_mirror_copies_where_a_group_begins_a_new_partition() {
 
 #[test]
 fn an_offsets_file_with_a_heading_has_its_columns_in_any_order() {
-    let (broker, dir) = (with_new_partition(), Scratch::new());
-    let (at, file) = (&broker.address(), dir.path.join("offsets.csv"));
+    let broker = with_new_partition();
+    let dir = Scratch::new();
+    let at = &broker.address();
+    let file = dir.path.join("offsets.csv");
     std::fs::write(&file, "Offset;Note;Partition;Topic\n2;a, b;1;t\n0;;0;t\n").unwrap();
     run(at, &format!("group reset-offsets g --from-file {} --execute", file.display()));
     assert_eq!(positions(at), [(0, 1), (2, 1)]);

@@ -143,8 +143,11 @@ fn a_command_gets_the_value_byte_for_byte_unless_a_format_is_given() {
 
 #[test]
 fn the_password_of_an_endpoint_has_three_sources_and_ps_shows_none() {
-    let (broker, app, dir) = (Broker::start(1, &[]), App::at(0), Scratch::new());
-    let (at, file) = (&broker.address(), dir.path.join("password"));
+    let broker = Broker::start(1, &[]);
+    let app = App::at(0);
+    let dir = Scratch::new();
+    let at = &broker.address();
+    let file = dir.path.join("password");
     fs::write(&file, "open/sesame\n").unwrap();
     produce(at, "t", "a\n");
     let of_file = format!("--post-password-file {}", file.display());
@@ -192,9 +195,12 @@ fn ps_does_not_show_the_password_of_a_schema_registry() {
 
 #[test]
 fn an_outage_of_ten_seconds_makes_no_dead_letter() {
-    let (broker, dir) = (Broker::start(1, &[]), Scratch::new());
-    let (at, mended) = (&broker.address(), dir.path.join("mended"));
-    let (app, command) = (App::at(0), format!("test -e {}", mended.display()));
+    let broker = Broker::start(1, &[]);
+    let dir = Scratch::new();
+    let at = &broker.address();
+    let mended = dir.path.join("mended");
+    let app = App::at(0);
+    let command = format!("test -e {}", mended.display());
     let url = format!("http://127.0.0.1:{}", app.port());
     let mut workers = Vec::new();
     for (topic, jobs) in [("one", 1), ("few", 4), ("many", 40)] {

@@ -143,7 +143,8 @@ fn finish_all_but_a_reminder(at: &str) {
 
 #[test]
 fn a_queue_comes_to_three_nodes_with_its_finished_jobs_and_its_added_partition() {
-    let (source, mut nodes) = (Broker::small(2, &[]), Nodes::start(3, &[]));
+    let source = Broker::small(2, &[]);
+    let mut nodes = Nodes::start(3, &[]);
     let sites = Sites { source, target: nodes.all.remove(0) };
     let (east, west) = sites.addresses();
     finish_all_but_a_reminder(&east);
@@ -242,7 +243,8 @@ fn producer_ids_of_two_clusters_lie_far_apart_also_if_one_has_old_data() {
         let ask = || Some(*broker.client().call(4, &request).producer_id).filter(|id| *id >= 0);
         wait_for("there is an id", LONG_PATIENCE, ask)
     };
-    let (new, mut old) = (Broker::small(1, &[]), lone_node_of_ff60e78(1, &[]));
+    let new = Broker::small(1, &[]);
+    let mut old = lone_node_of_ff60e78(1, &[]);
     let ids = [next(&new), next(&old)];
     assert!(ids.iter().all(|id| (1 << 40..1 << 53).contains(id)), "{ids:?}");
     assert!(ids[0].abs_diff(ids[1]) > 1 << 20, "{ids:?}");

@@ -23,7 +23,8 @@ fn reject_all(at: &str, group: &str, topic: &str) {
 #[test]
 fn an_inherited_retention_still_waits_for_queues_after_a_promotion() {
     let sites = Sites::with(&["jobs"]);
-    let (east, west) = (sites.source.address(), sites.target.address());
+    let east = sites.source.address();
+    let west = sites.target.address();
     run(&east, "consume jobs --queue workers --count 3");
     run(&east, "cluster config set log.retention.ms=1s --execute");
     wait_until("the finished jobs are deleted", LONG_PATIENCE, || {
@@ -61,7 +62,8 @@ fn a_copy_with_the_same_default_follows_its_new_cluster() {
 #[test]
 fn dead_letters_go_with_the_topic_of_their_jobs() {
     let sites = Sites::with(&["jobs", "salaries"]);
-    let (east, west) = (sites.source.address(), sites.target.address());
+    let east = sites.source.address();
+    let west = sites.target.address();
     reject_all(&east, "workers", "jobs");
     reject_all(&east, "payroll", "salaries");
     let said = sites.ask("check --exclude salaries").ok();
@@ -82,7 +84,8 @@ fn dead_letters_go_with_the_topic_of_their_jobs() {
 #[test]
 fn a_promotion_deletes_no_records_that_the_source_holds() {
     let sites = Sites::with(&["t"]);
-    let (east, west) = (sites.source.address(), sites.target.address());
+    let east = sites.source.address();
+    let west = sites.target.address();
     run(&east, "cluster config set hutong.retention.hold=true");
     run(&east, "topic alter t -c retention.ms=1");
     let _mirror = sites.start("");
@@ -94,8 +97,10 @@ fn a_promotion_deletes_no_records_that_the_source_holds() {
 
 #[test]
 fn a_promotion_deletes_no_records_that_a_restore_spares() {
-    let (mut sites, scratch) = (Sites::with(&["t"]), Scratch::new());
-    let (data, backups) = (sites.source.data_dir(), scratch.path.join("backups"));
+    let mut sites = Sites::with(&["t"]);
+    let scratch = Scratch::new();
+    let data = sites.source.data_dir();
+    let backups = scratch.path.join("backups");
     let east = sites.source.address();
     // The hold keeps the records until they are in the backup.
     run(&east, "cluster config set hutong.retention.hold=true");

@@ -21,7 +21,8 @@ pub fn with_page(flags: &str) -> Vec<&str> {
 /// Makes the files for a listener with SASL_SSL. Returns its flags, the options of its admin, and
 /// its CA. Every password is `pw`, in the file of that name.
 pub fn secured(dir: &Scratch) -> (String, String, Ca) {
-    let (ca, path) = (Ca::new(&dir.path, "clients"), dir.path.display());
+    let ca = Ca::new(&dir.path, "clients");
+    let path = dir.path.display();
     let own = ca.issue("broker");
     fs::write(dir.path.join("pw"), "pw").unwrap();
     let flags = format!(
@@ -46,7 +47,8 @@ fn acls_decide_what_a_visitor_sees() {
     ["open", "listed", "secret"].iter().for_each(|topic| run(&format!("produce {topic} {file}")));
     run("consume secret --group hidden --count 1");
 
-    let (mut admin, mut bob) = (Browser::at(&broker), Browser::at(&broker));
+    let mut admin = Browser::at(&broker);
+    let mut bob = Browser::at(&broker);
     assert_eq!(admin.log_in("admin", "pw"), 200);
     assert_eq!(admin.get("record?topic=secret&partition=0&offset=0")["value"]["size"], 2);
     assert_eq!(column(&admin.get("groups")["rows"], "name"), json!(["hidden"]));
@@ -120,7 +122,9 @@ fn one_node_shows_all_nodes_of_a_secured_cluster() {
     let (flags, as_admin, clients) = secured(&dir);
     let ca = Ca::new(&dir.path, "nodes");
     let own = ca.issue("node");
-    let (ca, certificate, key) = (ca.path(), own.certificate, own.key);
+    let ca = ca.path();
+    let certificate = own.certificate;
+    let key = own.key;
     let flags = format!("{flags} --peer-ca {ca} --peer-certificate {certificate} --peer-key {key}");
     let mut nodes = Nodes::start(3, &with_page(&flags));
     let run = |line: &str| hutong(&nodes.all[0], &format!("{line} {as_admin}"));
@@ -145,7 +149,8 @@ fn one_node_shows_all_nodes_of_a_secured_cluster() {
     });
 
     // With a certificate from another CA, the node distrusts the others until it has their CA.
-    let (node, own) = (&mut nodes.all[2], Ca::new(&dir.path, "other").issue("third"));
+    let node = &mut nodes.all[2];
+    let own = Ca::new(&dir.path, "other").issue("third");
     node.set_flag("--ssl-certificate", &own.certificate);
     node.set_flag("--ssl-key", &own.key);
     node.restart();
@@ -168,7 +173,8 @@ fn a_visitor_from_another_machine_gets_no_further_than_a_client() {
 }
 
 fn visit_from_afar(network: &Network) {
-    let (dir, ip) = (Scratch::new(), Network::address(0));
+    let dir = Scratch::new();
+    let ip = Network::address(0);
     let start = |flags: &str| {
         let broker = Broker::member_at(0, &[SocketAddr::new(ip.into(), 9092)]);
         let mut broker = broker.in_namespace(network.namespace(0));

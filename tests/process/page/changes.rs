@@ -27,7 +27,8 @@ fn without_a_login_only_an_option_allows_changes() {
 
     broker.kill();
     broker.restart_with_flags(&with_page("--dev"));
-    let (browser, at) = (Browser::at(&broker), &broker.address());
+    let browser = Browser::at(&broker);
+    let at = &broker.address();
     assert_eq!(browser.status("change/create-topic?topic=t"), 404, "a link changes nothing");
     for (name, form, status) in [
         ("create-topic", "topic=t&partitions=2&settings=retention.ms=2d", 200),
@@ -70,7 +71,8 @@ fn without_a_login_only_an_option_allows_changes() {
 #[test]
 fn a_change_needs_the_visitors_rights_and_goes_into_the_audit_log() {
     let dir = Scratch::new();
-    let ((flags, as_admin, _), path) = (secured(&dir), dir.path.display());
+    let (flags, as_admin, _) = secured(&dir);
+    let path = dir.path.display();
     let broker = Broker::small(1, &with_page(&format!("{flags} --audit-log {path}/audit")));
     for line in [
         "acl enable",
@@ -80,7 +82,8 @@ fn a_change_needs_the_visitors_rights_and_goes_into_the_audit_log() {
     ] {
         hutong(&broker, &format!("{line} {as_admin}"));
     }
-    let (mut admin, mut bob) = (Browser::at(&broker), Browser::at(&broker));
+    let mut admin = Browser::at(&broker);
+    let mut bob = Browser::at(&broker);
     assert_eq!(bob.change("create-topic", "topic=t"), 401);
     assert_eq!([admin.log_in("admin", "pw"), bob.log_in("bob", "pw")], [200; 2]);
     assert_eq!(admin.change("create-topic", "topic=t"), 200);
@@ -126,9 +129,11 @@ fn a_change_needs_the_visitors_rights_and_goes_into_the_audit_log() {
 #[test]
 fn a_command_makes_no_part_of_a_change_if_another_is_refused() {
     let dir = Scratch::new();
-    let ((flags, as_admin, _), path) = (secured(&dir), dir.path.display());
+    let (flags, as_admin, _) = secured(&dir);
+    let path = dir.path.display();
     let broker = Broker::small(1, &with_page(&flags));
-    let (at, as_bob) = (&broker.address(), as_admin.replace("--user admin", "--user bob"));
+    let at = &broker.address();
+    let as_bob = as_admin.replace("--user admin", "--user bob");
     let admin = |line: &str| ask(at, &format!("{line} {as_admin}")).ok();
     for line in [
         "acl enable",
@@ -176,7 +181,8 @@ fn the_page_has_tls_with_the_certificate_of_the_listener() {
     // A client that stops within its handshake holds nobody up.
     let mut slow = std::net::TcpStream::connect(&browser.address).unwrap();
     slow.write_all(&[0x16, 3]).unwrap();
-    let (mut stream, mut answer) = (connect().unwrap(), String::new());
+    let mut stream = connect().unwrap();
+    let mut answer = String::new();
     stream.send(b"GET /style.css HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
     stream.read_to_string(&mut answer).unwrap();
     assert!(answer.ends_with(include_str!("../../../src/page/web/style.css")), "{answer}");

@@ -33,7 +33,8 @@ fn write_as(client: &mut RawClient, id: &str, topic: &str, partition: i32) -> bo
 #[test]
 fn the_connections_to_all_shards_are_one_client_whose_id_stays_text() {
     let broker = Broker::small(2, &with_page(""));
-    let (at, browser) = (&broker.address(), Browser::at(&broker));
+    let at = &broker.address();
+    let browser = Browser::at(&broker);
     hutong(&broker, "topic create orders -p 2");
     hutong(&broker, "topic create quiet");
     let mut tills = [0, 1].map(|shard| RawClient::connect(&broker.shard_address(shard)));
@@ -45,7 +46,8 @@ fn the_connections_to_all_shards_are_one_client_whose_id_stays_text() {
 
     let all = json_of(at, "client list --topic orders --for-user User:ANONYMOUS");
     assert_eq!(column(&all, "client_id"), json!([HOSTILE, "hutong"]));
-    let (till, bytes) = (&all[0], 2 * one_record(1000).len());
+    let till = &all[0];
+    let bytes = 2 * one_record(1000).len();
     assert_eq!([&till["connections"], &till["writes"][0]["bytes"]], [&json!(2), &json!(bytes)]);
     assert_eq!([&till["address"], &till["library"]], [&json!("127.0.0.1"), &Value::Null]);
     assert_eq!(
@@ -79,7 +81,8 @@ fn the_connections_to_all_shards_are_one_client_whose_id_stays_text() {
 #[test]
 fn a_node_that_does_not_answer_is_named_beside_the_clients_of_the_others() {
     let mut nodes = Nodes::start(3, &with_page(""));
-    let (at, browser) = (nodes.all[0].address(), Browser::at(&nodes.all[0]));
+    let at = nodes.all[0].address();
+    let browser = Browser::at(&nodes.all[0]);
     hutong(&nodes.all[0], "topic create t");
     let _connected = [1, 2].map(|node| {
         let mut client = nodes.all[node].client();
@@ -118,7 +121,8 @@ fn no_route_and_no_command_names_a_topic_that_the_user_may_not_describe() {
     let (flags, as_admin, _) = secured(&dir);
     let broker =
         Broker::small(1, &with_page(&format!("{flags} --group-initial-rebalance-delay-ms 0")));
-    let (at, as_bob) = (&broker.address(), as_admin.replace("--user admin", "--user bob"));
+    let at = &broker.address();
+    let as_bob = as_admin.replace("--user admin", "--user bob");
     let run = |line: &str| hutong(&broker, &format!("{line} {as_admin}"));
     let file = format!("{}/pw", dir.path.display());
     run(&format!("user create bob --new-password-file {file}"));
@@ -128,7 +132,8 @@ fn no_route_and_no_command_names_a_topic_that_the_user_may_not_describe() {
     let words = format!("consume open salaries --group g --bootstrap {at} {as_admin}");
     hutong_testkit::server::kill_with_test(member.args(words.split_whitespace()));
     let _member = Process(member.stdout(std::process::Stdio::null()).spawn().unwrap());
-    let (mut admin, mut bob) = (Browser::at(&broker), Browser::at(&broker));
+    let mut admin = Browser::at(&broker);
+    let mut bob = Browser::at(&broker);
     assert_eq!([admin.log_in("admin", "pw"), bob.log_in("bob", "pw")], [200; 2]);
     wait_until("the member has both topics", PATIENCE, || {
         admin.status("group?group=g") == 200

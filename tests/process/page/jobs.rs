@@ -39,7 +39,8 @@ fn resend(browser: &Browser, letters: &Value) -> Value {
 #[test]
 fn a_failing_job_comes_before_a_long_backlog() {
     let broker = Broker::start(2, &PAGE);
-    let (at, browser) = (&broker.address(), Browser::at(&broker));
+    let at = &broker.address();
+    let browser = Browser::at(&broker);
     run(at, "group alter g --config hutong.backoff.ms=1h");
     produce(at, "t", "bad\n");
     let mut worker = Tool::start(at, "consume t --queue g --exec false");

@@ -21,14 +21,16 @@ pub fn assert_lag(nodes: &[Broker], group: &str, lag: i64) {
             .map(|node| Scrape::of(node).sum("hutong_consumer_group_total_lag_records", &[]));
         each.sum::<f64>() == lag as f64
     });
-    let (at, browser) = (&nodes[0].address(), Browser::at(&nodes[0]));
+    let at = &nodes[0].address();
+    let browser = Browser::at(&nodes[0]);
     let described = run(at, &format!("group describe {group}"));
     assert!(
         [",", "\n"].iter().any(|end| described.contains(&format!(" lag {lag}{end}"))),
         "{described}"
     );
     let listed: Value = serde_json::from_str(&run(at, "group list --json")).unwrap();
-    let (all, one) = (browser.get("groups"), browser.get(&format!("group?group={group}")));
+    let all = browser.get("groups");
+    let one = browser.get(&format!("group?group={group}"));
     assert_eq!([&listed[0], &all["rows"][0], &one].map(|it| &it["lag"]), [&json!(lag); 3]);
 }
 

@@ -28,7 +28,8 @@ const PAGE: [&str; 2] = ["--page", "127.0.0.1:0"];
 
 fn start(flags: &[&str]) -> (Broker, Browser, RawClient) {
     let broker = Broker::start(1, &[&PAGE, flags].concat());
-    let (browser, client) = (Browser::at(&broker), broker.client());
+    let browser = Browser::at(&broker);
+    let client = broker.client();
     (broker, browser, client)
 }
 

@@ -80,7 +80,8 @@ fn all_formats_are_decoded_and_searched_with_ids_in_fields_or_headers() {
         ("Protobuf", protobuf(), b"\0", b"\x0a\x02hi"),
         ("JSON", json_schema(), b"", br#"{"note":"hi"}"#),
     ];
-    let (mut lines, mut names) = (String::new(), Vec::new());
+    let mut lines = String::new();
+    let mut names = Vec::new();
     for (subject, document, indexes, content) in cases {
         let id = register(&registry, subject, document);
         let latest = registry.get(&format!("/subjects/{subject}/versions/1")).ok();
@@ -223,7 +224,8 @@ fn the_newest_records_show_a_schema_that_the_topics_name_does_not() {
     let (mut broker, browser, registry) = with_registry();
     let mut client = broker.with_topic("t", 1, &[]);
     client.create_topic("numbers", 1, &[]);
-    let (order, accepted) = (("value", r#"{"amount":3}"#), ("accepted", "true"));
+    let order = ("value", r#"{"amount":3}"#);
+    let accepted = ("accepted", "true");
     assert_eq!(client.produce("numbers", 0, batch_of(&(1i64 << 40).to_be_bytes())).0, 0);
     assert!(send(&browser, "numbers", &[order]).is_ok());
 
@@ -250,7 +252,8 @@ fn the_newest_records_show_a_schema_that_the_topics_name_does_not() {
 
 #[test]
 fn a_visitor_only_sees_the_subjects_of_topics_that_they_may_describe() {
-    let (dir, port) = (Scratch::new(), free_ports(1));
+    let dir = Scratch::new();
+    let port = free_ports(1);
     let file = format!("{}/pw", dir.path.display());
     fs::write(&file, "pw").unwrap();
     let flags = format!(
@@ -277,7 +280,8 @@ fn a_visitor_only_sees_the_subjects_of_topics_that_they_may_describe() {
     }
 
     let check = |broker: &Broker| {
-        let (mut admin, mut bob) = (Browser::at(broker), Browser::at(broker));
+        let mut admin = Browser::at(broker);
+        let mut bob = Browser::at(broker);
         assert_eq!([admin.log_in("admin", "pw"), bob.log_in("bob", "pw")], [200; 2]);
         let names = |browser: &Browser| column(&browser.get("subjects")["rows"], "name");
         assert_eq!(names(&admin), json!(["open-value", "secret-value"]));

@@ -23,7 +23,8 @@ use hutong_tls::pem::Pem;
 /// The flags of a listener with SASL_SSL, the options of its admin, and its CA. The file `pw` has
 /// the password `pw`.
 pub fn secured(dir: &Scratch) -> (String, String, Ca) {
-    let (ca, path) = (Ca::new(&dir.path, "clients"), dir.path.display());
+    let ca = Ca::new(&dir.path, "clients");
+    let path = dir.path.display();
     let own = ca.issue("broker");
     fs::write(dir.path.join("pw"), "pw").unwrap();
     let flags = format!(
@@ -153,7 +154,8 @@ fn beyond_loopback_the_port_needs_tls_and_a_login() {
 }
 
 fn call_from_afar(network: &Network) {
-    let (dir, ip) = (Scratch::new(), Network::address(0));
+    let dir = Scratch::new();
+    let ip = Network::address(0);
     let (flags, as_admin, ca) = secured(&dir);
     let flags = format!("{flags} --no-pin --http {ip}:8082 --http-tls --page {ip}:0 --page-tls");
     let broker = Broker::member_at(0, &[SocketAddr::new(ip.into(), 9092)]);
@@ -166,7 +168,8 @@ fn call_from_afar(network: &Network) {
     let send = |line: &str, body: &[u8]| {
         let stream =
             ClientStream::connect(&ip.to_string(), 8082, Some(&tls), Duration::from_secs(60));
-        let (mut stream, mut answer) = (stream.unwrap(), String::new());
+        let mut stream = stream.unwrap();
+        let mut answer = String::new();
         stream.send(&admin.with("Host: any.example").request(line, body)).unwrap();
         stream.read_to_string(&mut answer).unwrap();
         reply_to(line, &answer)
@@ -182,8 +185,8 @@ fn call_from_afar(network: &Network) {
     let line =
         format!("acl allow bob read --topic t --from {ip} {as_admin} --bootstrap 127.0.0.1:9092");
     // The listener only takes clients from the node's own network namespace.
-    let (outside, inside) =
-        (fs::File::open("/proc/thread-self/ns/net").unwrap(), network.namespace(0));
+    let outside = fs::File::open("/proc/thread-self/ns/net").unwrap();
+    let inside = network.namespace(0);
     inside.enter().unwrap();
     hutong(&broker, &line);
     setns(outside, CloneFlags::CLONE_NEWNET).unwrap();

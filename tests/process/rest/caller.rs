@@ -69,7 +69,8 @@ impl Caller {
 
     /// The bytes of a request. `line` is its method and its target.
     pub fn request(&self, line: &str, body: &[u8]) -> Vec<u8> {
-        let (headers, length) = (&self.headers, body.len());
+        let headers = &self.headers;
+        let length = body.len();
         [format!("{line} HTTP/1.1\r\n{headers}Content-Length: {length}\r\n\r\n").as_bytes(), body]
             .concat()
     }
@@ -96,7 +97,8 @@ impl Caller {
 
     /// Reads from where `query` says to the end. Returns the records, and the cursor behind them.
     pub fn read_all(&self, topic: &str, query: &str) -> (Vec<Value>, String) {
-        let (mut all, mut query) = (Vec::new(), query.to_owned());
+        let mut all = Vec::new();
+        let mut query = query.to_owned();
         loop {
             let read = self.get(&format!("{topic}/records?{query}")).ok();
             query = format!("cursor={}", read["next"].as_str().unwrap());
@@ -111,7 +113,8 @@ impl Caller {
 /// Reads a response, and checks that the OpenAPI file describes it.
 pub fn reply_to(line: &str, answer: &str) -> Reply {
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{answer:?}"));
-    let (status, body) = (&head[9..12], serde_json::from_str(body).unwrap_or_default());
+    let status = &head[9..12];
+    let body = serde_json::from_str(body).unwrap_or_default();
     let reply = Reply { status: status.parse().unwrap(), head: head.to_owned(), body };
     let (method, target) = line.split_once(' ').unwrap();
     let steps = Vec::from_iter(target.split('?').next().unwrap().split('/'));

@@ -82,7 +82,8 @@ fn any_node_answers_and_no_status_lies() {
     nodes.all[1].kill();
     let alone = std::thread::scope(|scope| {
         let write = |partition| {
-            let (caller, value) = (&callers[0], format!("alone {partition}"));
+            let caller = &callers[0];
+            let value = format!("alone {partition}");
             let line = format!("POST /topics/t/records?partition={partition}");
             scope.spawn(move || (value.clone(), caller.try_send(&line, value.as_bytes()).status))
         };

@@ -19,6 +19,7 @@ use caller::{Caller, with_http};
 
 fn start(shards: u16, flags: &str) -> (Broker, Caller, RawClient) {
     let broker = Broker::small(shards, &with_http(flags));
-    let (caller, client) = (Caller::at(&broker), broker.client());
+    let caller = Caller::at(&broker);
+    let client = broker.client();
     (broker, caller, client)
 }

@@ -17,7 +17,8 @@ fn a_cursor_gives_each_record_once_and_partitions_take_turns() {
         let lines = String::from_iter((0..4).map(|number| format!("{partition}.{number}\n")));
         produce(&broker.address(), &format!("t -p {partition} -z zstd"), lines);
     }
-    let (mut query, mut got) = ("from=beginning".to_owned(), Vec::new());
+    let mut query = "from=beginning".to_owned();
+    let mut got = Vec::new();
     for limit in ["max_records=1", "max_bytes=1"].repeat(3) {
         let read = caller.get(&format!("t/records?{query}&{limit}")).ok();
         got.extend_from_slice(read["records"].as_array().unwrap());

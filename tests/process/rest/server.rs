@@ -97,7 +97,8 @@ fn dev_opens_the_port_without_a_thread_and_only_warns_if_it_is_taken() {
     std::thread::spawn(|| {
         let Some(_network) = Network::new(1) else { return };
         let flags = ["--dev", "--page", "127.0.0.1:0"];
-        let (first, second) = (Broker::start(1, &flags), Broker::start(1, &flags));
+        let first = Broker::start(1, &flags);
+        let second = Broker::start(1, &flags);
         assert!(second.said().contains("no records over HTTP at 127.0.0.1:8082"));
         let http_threads = |broker: &Broker| {
             let all = fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap().flatten();

@@ -21,7 +21,8 @@ fn the_rights_on_a_topic_count_for_its_subjects() {
     let run = |line: &str| hutong(&broker, &format!("{line} {as_admin}"));
     run(&format!("user create bob --new-password-file {}/pw", dir.path.display()));
     let nobody = Caller::at(&broker);
-    let (admin, bob) = (nobody.as_user("admin:pw"), nobody.as_user("bob:pw"));
+    let admin = nobody.as_user("admin:pw");
+    let bob = nobody.as_user("bob:pw");
     nobody.get("/subjects").expect(401, "needs a login");
     nobody.as_user("bob:wrong").get("/schemas/ids/1").expect(401, "name and password");
 
@@ -107,7 +108,8 @@ fn the_rights_on_a_topic_count_for_its_subjects() {
 fn foreign_web_sites_are_kept_out() {
     let flags = "--registry-origins https://shop.example --registry-hosts schemas.example";
     let broker = Broker::small(1, &with_registry(flags));
-    let (caller, schema) = (Caller::at(&broker), json!({ "schema": "\"int\"" }));
+    let caller = Caller::at(&broker);
+    let schema = json!({ "schema": "\"int\"" });
     caller
         .with("Origin: https://other.example")
         .post("s", schema.clone())
@@ -134,7 +136,8 @@ fn the_port_shows_its_own_certificate() {
     let admin = Caller::at(&broker).as_user("admin:pw");
     let ca = Some(Pem::read(ca.path().as_ref()).unwrap());
     let tls = ClientTls::new(&ClientSettings { ca, skips_host_check: true, ..Default::default() });
-    let (tls, port) = (tls.unwrap(), admin.address.rsplit(':').next().unwrap().parse().unwrap());
+    let tls = tls.unwrap();
+    let port = admin.address.rsplit(':').next().unwrap().parse().unwrap();
     wait_until("it answers", PATIENCE, || {
         let mut stream = ClientStream::connect("127.0.0.1", port, Some(&tls), PATIENCE).unwrap();
         stream.send(admin.request("GET /subjects", &Value::Null).as_bytes()).unwrap();

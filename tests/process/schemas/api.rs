@@ -28,7 +28,8 @@ fn schemas_are_registered_read_and_deleted_and_survive_a_kill() {
     caller.post("s", json!({ "schema": "{" })).expect(42201, "Invalid schema");
     assert!(!run(&broker.address(), "topic list").contains("_schemas"));
 
-    let (first, second) = (record("R", &["a", "b"]), record("R", &["a"]));
+    let first = record("R", &["a", "b"]);
+    let second = record("R", &["a"]);
     assert_eq!([&first, &second].map(|schema| caller.register("a%2Fb%20c", schema)), [1, 2]);
     assert_eq!(caller.register("other", &second), 2);
     let incompatible = json!({ "schema": record("R", &["a", "total"]) });

@@ -68,7 +68,8 @@ impl Caller {
     /// The text of a request. `line` is its method and its target.
     pub fn request(&self, line: &str, body: &Value) -> String {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let (headers, length) = (&self.headers, body.len());
+        let headers = &self.headers;
+        let length = body.len();
         format!(
             "{line} HTTP/1.1\r\n{headers}Connection: close\r\n\
              Content-Length: {length}\r\n\r\n{body}"
@@ -77,7 +78,8 @@ impl Caller {
 
     /// Sends a request once. `None` if the node is down.
     pub fn try_send(&self, line: &str, body: &Value) -> Option<Reply> {
-        let (mut stream, mut answer) = (TcpStream::connect(&self.address).ok()?, String::new());
+        let mut stream = TcpStream::connect(&self.address).ok()?;
+        let mut answer = String::new();
         stream.set_read_timeout(Some(LONG_PATIENCE)).ok()?;
         stream.write_all(self.request(line, body).as_bytes()).ok()?;
         stream.read_to_string(&mut answer).ok()?;

@@ -70,7 +70,8 @@ fn a_bad_record_is_named_with_its_field_and_nothing_of_its_batch_is_written() {
     node.with_topic("orders", 1, &[CONTENT]);
     let id = Caller::at(&node).register("orders-value", ORDER);
     let other = Caller::at(&node).register("other-value", r#""string""#);
-    let (good, bad) = (framed(id, GOOD), framed(id, BAD));
+    let good = framed(id, GOOD);
+    let bad = framed(id, BAD);
     let one = |value: &[u8]| offer(&node, "orders", batch_of(value));
     for (codec, offset) in [(CODEC_NONE, 0), (CODEC_ZSTD, 2)] {
         let mixed = batch(&[Some(&good), None, Some(&bad)], &[], codec);
@@ -128,7 +129,8 @@ fn records_keep_their_order_while_each_schema_is_new_to_their_leader() {
     let nodes = Nodes::start(3, &with_registry(""));
     let settings = "--partitions 3 --config hutong.schema.value=content";
     ask(&nodes.bootstrap(), &format!("topic create words {settings}")).ok();
-    let (ledger, mut sent) = (Ledger::default(), Vec::new());
+    let ledger = Ledger::default();
+    let mut sent = Vec::new();
     let client = producer(&nodes.bootstrap(), &IDEMPOTENT, &ledger);
     for round in 0..12 {
         let schema = json!({ "type": "string", "round": round }).to_string();

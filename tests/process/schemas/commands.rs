@@ -278,7 +278,8 @@ fn files_work_as_editors_save_them() {
 #[test]
 fn a_registry_of_others_is_asked_again_and_gets_only_its_own_login() {
     let logins = Arc::new(Mutex::new(Vec::new()));
-    let (seen, failures_left) = (Arc::clone(&logins), Mutex::new(0..2));
+    let seen = Arc::clone(&logins);
+    let failures_left = Mutex::new(0..2);
     let other = WebServer::start(move |head| {
         let login = head.iter().find_map(|line| line.strip_prefix("authorization: "));
         seen.lock().unwrap().push(login.map(str::to_owned));
@@ -290,7 +291,8 @@ fn a_registry_of_others_is_asked_again_and_gets_only_its_own_login() {
             _ => Err(404),
         }
     });
-    let (shell, at) = (Shell::without_registry(Broker::small(1, &[])), other.address);
+    let shell = Shell::without_registry(Broker::small(1, &[]));
+    let at = other.address;
     shell.feed("produce orders -p 0 -D ,", b"\0\0\0\0\x01\x02,\0\0\0\0\x02\x02").ok();
     let consume = format!("consume orders -e --decode --keep-undecodable --registry http://{at}");
     assert_eq!(shell.run(&format!("{consume} -n 1")).ok(), "{\"id\":1}\n");
@@ -326,9 +328,11 @@ fn a_registry_of_others_is_asked_again_and_gets_only_its_own_login() {
 fn the_brokers_login_and_ca_serve_for_their_own_registry_on_request() {
     let dir = Scratch::new();
     let ca = Ca::new(&dir.path, "clients");
-    let (own, password) = (ca.issue("broker"), dir.path.join("pw"));
+    let own = ca.issue("broker");
+    let password = dir.path.join("pw");
     fs::write(&password, "pw").unwrap();
-    let (ca, password) = (ca.path(), password.display());
+    let ca = ca.path();
+    let password = password.display();
     let flags = format!(
         "--listeners SASL_SSL://127.0.0.1:{{port}} --ssl-certificate {} --ssl-key {} \
          --bootstrap-user admin --bootstrap-password-file {password} --registry-tls",

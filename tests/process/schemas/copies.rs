@@ -31,13 +31,15 @@ fn a_restored_node_gives_no_id_that_was_lost() {
     let caller = Caller::at(&broker);
     let back_up = || {
         let copy = Scratch::new();
-        let (from, to) = (broker.data_dir(), copy.path.join("data"));
+        let from = broker.data_dir();
+        let to = copy.path.join("data");
         hutong(&["backup", from.to_str().unwrap(), to.to_str().unwrap()]).ok();
         copy
     };
     let before_any = back_up();
     let kept = caller.register("kept", "\"int\"");
-    let (with_one, lost) = (back_up(), caller.register("lost", "\"long\""));
+    let with_one = back_up();
+    let lost = caller.register("lost", "\"long\"");
     broker.kill();
 
     let empty = Broker::start_in(before_any, 1, &with_registry("--no-pin"));
@@ -55,9 +57,11 @@ fn a_restored_node_gives_no_id_that_was_lost() {
 #[test]
 fn another_registry_is_left_alone_and_migrated_with_its_ids() {
     let sites = Sites::with_flags(&[], &with_registry(""));
-    let (old, new) = (Caller::at(&sites.source), Caller::at(&sites.target));
+    let old = Caller::at(&sites.source);
+    let new = Caller::at(&sites.target);
     sites.source.with_topic("_schemas", 1, &[("cleanup.policy", "compact")]);
-    let (order, another) = (record("Order", &["a"]), json!({ "schema": "\"int\"" }));
+    let order = record("Order", &["a"]);
+    let another = json!({ "schema": "\"int\"" });
     let spaced = order.replace(':', ": ");
     write_foreign(&sites.source, "orders-value", 41, &spaced);
     assert_eq!(old.register("orders-value", &order), 41);
@@ -94,7 +98,8 @@ fn another_registry_is_left_alone_and_migrated_with_its_ids() {
 #[test]
 fn a_standby_serves_reads_and_skips_ids_when_it_takes_over() {
     let mut sites = Sites::with_flags(&[], &with_registry(""));
-    let (active, standby) = (Caller::at(&sites.source), Caller::at(&sites.target));
+    let active = Caller::at(&sites.source);
+    let standby = Caller::at(&sites.target);
     let copied = active.register("copied", "\"int\"");
     let mirror = sites.start("");
     wait_until("the copy has it", LONG_PATIENCE, || {

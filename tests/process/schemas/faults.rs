@@ -61,7 +61,8 @@ fn register_at(node: usize, ledger: &Mutex<Ledger>, goes_on: &dyn Fn() -> bool) 
 #[test]
 fn three_nodes_register_at_once_while_leaders_are_killed() {
     let mut nodes = Nodes::start(3, &with_registry(""));
-    let (bootstrap, callers) = (nodes.bootstrap(), nodes.all.iter().map(Caller::at).collect());
+    let bootstrap = nodes.bootstrap();
+    let callers = nodes.all.iter().map(Caller::at).collect();
     let ledger = Arc::new(Mutex::new(Ledger { callers, ..Ledger::default() }));
     let writers = [0, 1, 2].map(|node| {
         let ledger = ledger.clone();

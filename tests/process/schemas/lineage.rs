@@ -33,7 +33,8 @@ fn back_up(node: &Broker, place: &Path) {
 fn restore(node: &mut Broker, place: &Path) {
     node.kill();
     node.lose_disk(Scratch::new());
-    let (from, to) = (place.to_str().unwrap(), node.data_dir());
+    let from = place.to_str().unwrap();
+    let to = node.data_dir();
     hutong(&["cluster", "restore", from, to.to_str().unwrap()]).ok();
     node.restart();
 }
@@ -49,7 +50,8 @@ fn assert_skips(node: &Broker) {
 
 #[test]
 fn a_restored_cluster_skips_ids_even_if_its_backup_had_none() {
-    let (mut node, dir) = (Broker::small(1, &with_registry("")), Scratch::new());
+    let mut node = Broker::small(1, &with_registry(""));
+    let dir = Scratch::new();
     let [empty, with_one] = ["empty", "one"].map(|name| dir.path.join(name));
     back_up(&node, &empty);
     assert_eq!(numbered(&node, 1), 1);
@@ -64,8 +66,10 @@ fn a_restored_cluster_skips_ids_even_if_its_backup_had_none() {
 
 #[test]
 fn a_restored_topic_skips_ids_and_replaces_what_the_node_had() {
-    let (node, dir) = (Broker::small(1, &with_registry("")), Scratch::new());
-    let (place, at) = (dir.path.join("backups"), node.address());
+    let node = Broker::small(1, &with_registry(""));
+    let dir = Scratch::new();
+    let place = dir.path.join("backups");
+    let at = node.address();
     assert_eq!(numbered(&node, 1), 1);
     back_up(&node, &place);
     assert_eq!(numbered(&node, 2), 2);
@@ -103,7 +107,8 @@ fn a_node_that_has_missed_a_tombstone_reads_the_topic_again() {
     ask(&nodes.bootstrap(), &line).ok();
     let leads = |node: &Broker| node.client().fetch("_schemas", 0, 0).0 == 0;
     let holder = wait_for("a leader", PATIENCE, || nodes.all.iter().position(leads));
-    let (holder, away) = (&nodes.all[holder], &nodes.all[(holder + 1) % 3]);
+    let away = &nodes.all[(holder + 1) % 3];
+    let holder = &nodes.all[holder];
     let id = numbered(away, 1);
     away.signal(Signal::SIGSTOP);
     Caller::at(holder).delete("/subjects/s1").ok();

@@ -12,7 +12,8 @@ use crate::program::hutong;
 /// Copies the last node until it has trimmed its journal during so many backups, and starts these.
 fn back_up_under_load(nodes: usize, backups: usize) {
     let nodes = Nodes::start(nodes, &SMALL_JOURNAL);
-    let (all, node) = (nodes.bootstrap(), nodes.all.last().unwrap());
+    let all = nodes.bootstrap();
+    let node = nodes.all.last().unwrap();
     let client = &mut Client::new(&all);
     let keyed = Stream::keyed(client, "keyed", &COMPACTED);
     let plain = Stream::plain(client, "plain", &[]);
@@ -24,7 +25,8 @@ fn back_up_under_load(nodes: usize, backups: usize) {
         let streams = [&keyed, &plain, &short];
         let (dir, before) = under_load(&all, &streams, Duration::from_millis(20), || {
             let tries = (0..100).find_map(|_| {
-                let (before, segment) = (streams.map(Stream::end), first_segment(node));
+                let before = streams.map(Stream::end);
+                let segment = first_segment(node);
                 let dir = back_up(node, &all);
                 (first_segment(node) > segment).then_some((dir, before))
             });
@@ -47,8 +49,10 @@ fn back_up_under_load(nodes: usize, backups: usize) {
 
 fn back_up(node: &Broker, bootstrap: &str) -> Scratch {
     let dir = Scratch::new();
-    let (from, to) = (node.data_dir(), dir.path.join("data"));
-    let (from, to) = (from.to_str().unwrap(), to.to_str().unwrap());
+    let from = node.data_dir();
+    let to = dir.path.join("data");
+    let from = from.to_str().unwrap();
+    let to = to.to_str().unwrap();
     print!("{}", hutong(&["backup", from, to, "--bootstrap", bootstrap]).expect(0, " dense file"));
     dir
 }

@@ -28,7 +28,8 @@ fn assert_serves_all(node: &Broker) {
 #[test]
 fn a_value_is_erased_in_place_and_a_later_backup_is_whole_without_it() {
     let mut node = Broker::start(1, &[&SMALL_JOURNAL[..], &["--segment-bytes", "32MiB"]].concat());
-    let (dir, group) = (Scratch::new(), node.data_dir().join("group-0"));
+    let dir = Scratch::new();
+    let group = node.data_dir().join("group-0");
     let settings = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "604800000")];
     let mut client = node.with_topic("state", 1, &settings);
     client.create_topic("plain", 1, &[]);

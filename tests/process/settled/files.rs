@@ -115,12 +115,16 @@ impl DenseFile {
 
     /// Harms the file. Returns the offsets that it loses.
     pub fn harm(&self, harm: Harm) -> Range<i64> {
-        let (blocks, bytes) = (self.directory.blocks.len(), self.directory.file_bytes);
-        let (block, last) = (self.block(blocks / 2), self.block(blocks - 1));
-        let (directories, footers) = (last.extent().0 + last.extent().1 as u64, bytes - 2 * PAGE);
+        let blocks = self.directory.blocks.len();
+        let bytes = self.directory.file_bytes;
+        let block = self.block(blocks / 2);
+        let last = self.block(blocks - 1);
+        let directories = last.extent().0 + last.extent().1 as u64;
+        let footers = bytes - 2 * PAGE;
         let directory = |copy| directories + copy * (footers - directories) / 2 + 14;
         let footer = |copy| footers + copy * PAGE + 25;
-        let (flip, batches) = (|at| self.flip(at), self.batches(&block));
+        let flip = |at| self.flip(at);
+        let batches = self.batches(&block);
         match harm {
             Harm::Batch => flip(batches.start.midpoint(batches.end)),
             Harm::BaseOffset => flip(batches.start + 7),

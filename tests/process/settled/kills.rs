@@ -34,7 +34,8 @@ fn kill_at_random(nodes: &mut [Broker], kills: usize) {
     let client = &mut Client::new(&addresses);
     let keyed = Stream::keyed(client, "keyed", &COMPACTED);
     let plain = Stream::plain(client, "plain", &[]);
-    let (mut dice, mut half_written) = (Dice::of_this_run(), 0);
+    let mut dice = Dice::of_this_run();
+    let mut half_written = 0;
     plain.send(client, 2 * SEGMENT);
     // The pause keeps a long run on a fast machine from filling the disk.
     under_load(&addresses, &[&keyed, &plain], Duration::from_millis(25), || {

@@ -68,7 +68,8 @@ fn assert_serves_its_own(node: &mut Broker, byte: u8, offsets: std::ops::Range<i
 #[test]
 fn a_node_refuses_the_segments_checkpoints_and_folders_of_others() {
     let [mut node, twin] = [10, 20].map(|byte| stopped("1GiB", byte, |_, _| true));
-    let (dir, own) = (node.data_dir(), node.data_dir().join("group-1"));
+    let dir = node.data_dir();
+    let own = node.data_dir().join("group-1");
     let others =
         [(dir.join("group-0"), "group 0"), (twin.data_dir().join("group-1"), "another cluster")];
     for (folder, owner) in others {
@@ -100,7 +101,8 @@ fn a_node_refuses_the_segments_checkpoints_and_folders_of_others() {
     copy(&segment_path(&dir, 0, 1), &own.join(format!("spare-{:020}.journal", 1)));
     let last = *segments(&dir, 1).last().unwrap();
     node.restart();
-    let (mut client, mut end) = (node.client(), RECORDS);
+    let mut client = node.client();
+    let mut end = RECORDS;
     while end < 32 * (i64::from(last) + 1) + 16 {
         assert_eq!(client.produce(TOPICS[1], 0, batch_of(&vec![11; VALUE_BYTES])), (0, end));
         end += 1;
@@ -138,7 +140,8 @@ fn the_votes_of_a_misplaced_folder_dont_outlast_it() {
     assert_eq!(client.produce("orders", 0, batch_of(b"order")), (0, 0));
     node.stop_cleanly();
     twin.stop_cleanly();
-    let (dir, foreign) = (node.data_dir(), twin.data_dir().join("group-0"));
+    let dir = node.data_dir();
+    let foreign = twin.data_dir().join("group-0");
     let vote = |folder: &Path| VoteFile::decode(&fs::read(folder.join("vote")).unwrap()).unwrap();
     assert!(vote(&dir.join("group-1")).is_older_than(&vote(&foreign)));
 

@@ -16,7 +16,8 @@ fn harm_a_lone_node(keeps: bool, harms: &[Harm]) {
     assert_eq!(DenseFile::oldest(&node).directory.class.is_kept(), keeps);
     for harm in harms {
         println!("{harm:?}");
-        let (file, said) = (DenseFile::oldest(&node), node.said().len());
+        let file = DenseFile::oldest(&node);
+        let said = node.said().len();
         let lost = file.harm(*harm);
         node.restart();
         // The node may save the other batches of such a block. `fetch` checks each of their bytes.

@@ -186,7 +186,8 @@ impl Stream {
             return None;
         }
         assert_eq!(told.error_code, 0, "{} at {offset}", self.topic);
-        let (bytes, mut offsets) = (told.records.unwrap_or_default(), Vec::new());
+        let bytes = told.records.unwrap_or_default();
+        let mut offsets = Vec::new();
         for (range, header) in record_batch::batches(&bytes) {
             let base = header.base_offset;
             if self.is_keyed {
@@ -245,7 +246,8 @@ impl Stream {
 
     /// How many records are there that compaction may drop. All others must be there.
     fn surplus(&self, client: &mut Client) -> usize {
-        let (read, lasting) = (self.read(client, 0), self.lasting());
+        let read = self.read(client, 0);
+        let lasting = self.lasting();
         let lost = lasting.iter().find(|it| read.binary_search(it).is_err());
         assert_eq!(lost, None, "{} has lost a record", self.topic);
         read.len() - lasting.len()

@@ -42,7 +42,8 @@ fn list_count_and_harm(keeps: bool) {
         let (code, group) = journal_json(&node, "verify", &[]);
         let named = json!((harm != Harm::Lost).then_some(file.directory.file.0));
         assert_eq!((code, &group["bad"]["dense_file"]), (1, &named), "{harm:?}: {group}");
-        let (first, last) = (lost.start, lost.end - 1);
+        let first = lost.start;
+        let last = lost.end - 1;
         let missing =
             json!({"topic": "plain", "partition": 0, "first_offset": first, "last_offset": last});
         let missing = Value::from_iter((!lost.is_empty()).then_some(missing));
@@ -107,7 +108,8 @@ fn nodes_that_trim_their_journals_while_they_are_compared_do_not_differ() {
     let nodes = Nodes::start(3, &SMALL_JOURNAL);
     let all = nodes.bootstrap();
     let plain = Stream::plain(&mut Client::new(&all), "plain", &[]);
-    let (one, other) = (nodes.all[0].address(), nodes.all[1].address());
+    let one = nodes.all[0].address();
+    let other = nodes.all[1].address();
     under_load(&all, &[&plain], Duration::ZERO, || {
         wait_until("many segments are trimmed", PATIENCE, || {
             hutong(&["journal", "verify", "--node", &one, "--against", &other]).ok();

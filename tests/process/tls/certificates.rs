@@ -54,7 +54,8 @@ impl Ca {
     }
 
     fn make(dir: &Path, name: &str, above: Option<&Ca>) -> Ca {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut params = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let pem = match above {
@@ -89,7 +90,8 @@ impl Ca {
 
     /// A certificate of X.509 version 1, as `openssl x509 -req` makes it without extensions.
     pub fn issue_version_1(&self, name: &str) -> Issued {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut params = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         let made = params.signed_by(&key, &self.issuer).unwrap();
         let (_, made) = x509_parser::parse_x509_certificate(made.der()).unwrap();

@@ -60,12 +60,15 @@ fn show(broker: &Broker, trusted: &str, certificate: &str, key: &str) -> Vec<Vec
 fn a_converted_keystore_has_its_certificates_in_any_order() {
     let dir = Scratch::new();
     let root = Ca::new(&dir.path, "root");
-    let (between, nodes) = (root.below("between"), Ca::new(&dir.path, "nodes"));
-    let (own, peer) = (between.issue("node"), nodes.issue("peer"));
+    let between = root.below("between");
+    let nodes = Ca::new(&dir.path, "nodes");
+    let own = between.issue("node");
+    let peer = nodes.issue("peer");
     let store = |name, own: &Issued| {
         joined(&dir, name, &[root.path(), &own.key, between.path(), &own.certificate, root.path()])
     };
-    let (file, peer) = (store("store.pem", &own), store("peer.pem", &peer));
+    let file = store("store.pem", &own);
+    let peer = store("peer.pem", &peer);
     let flags = ["--peer-ca", nodes.path(), "--peer-certificate", &peer, "--peer-key", &peer];
     let stored = Issued { certificate: file.clone(), key: file };
     let broker = start(&stored, &[&flags[..], &["--page", "127.0.0.1:0"]].concat());
@@ -156,7 +159,8 @@ fn a_listener_may_have_a_certificate_of_version_1() {
     assert_no_start(&peer, "has X.509 version 1");
 
     let elsewhere = ca.issue_version_1("elsewhere");
-    let (broker, settings) = (start(&elsewhere, &[]), trusting(&elsewhere.certificate, None));
+    let broker = start(&elsewhere, &[]);
+    let settings = trusting(&elsewhere.certificate, None);
     assert_refused(connect(&broker, &ClientTls::new(&settings).unwrap()), "but for [elsewhere]");
     let any_host = ClientSettings { skips_host_check: true, ..settings };
     connect(&broker, &ClientTls::new(&any_host).unwrap()).unwrap();

@@ -24,7 +24,8 @@ const PLAIN: &str = "--listener-security-protocol-map=OWN:PLAINTEXT";
 
 /// A broker whose second listener has one port, which is returned too.
 fn start(ca: &Ca, shards: u16, more: &[&str]) -> (Broker, u16) {
-    let (own, port) = (ca.issue_for("node", &["*.example.org"], 1), free_ports(1));
+    let own = ca.issue_for("node", &["*.example.org"], 1);
+    let port = free_ports(1);
     let listeners = format!("OWN://127.0.0.1:{{port}},SSL://127.0.0.2:{port}");
     let files = ["--ssl-certificate", &own.certificate, "--ssl-key", &own.key];
     (Broker::small(shards, &[&["--listeners", &listeners, NAMES], &files[..], more].concat()), port)
@@ -60,8 +61,8 @@ fn a_connection_goes_to_the_shard_that_its_handshake_names() {
         let scrape = Scrape::of(&broker);
         ["0", "1", "2"].map(|it| scrape.sum("hutong_connections_opened_total", &[("shard", it)]))
     };
-    let (hello, connect) =
-        (|name| hello_to(&ca, name), |bytes: &[u8], piece| send(port, bytes, piece));
+    let hello = |name| hello_to(&ca, name);
+    let connect = |bytes: &[u8], piece| send(port, bytes, piece);
     let _half = connect(&hello("s1.example.org")[..100], 100);
     for (name, piece) in [("s2.example.org", 1), ("S2.Example.org", 9000), ("s0.example.org", 7)] {
         (0..5).for_each(|_| assert_eq!(first_byte(connect(&hello(name), piece)), 0x16));
@@ -132,13 +133,15 @@ fn measure_one_port_beside_a_port_for_each_shard() {
     let dir = Scratch::new();
     let ca = Ca::new(&dir.path, "ca");
     let (broker, port) = start(&ca, 4, &["--listener-security-protocol-map=OWN:SSL"]);
-    let (tls, request) = (ca.client(None), ApiVersionsRequest::default());
+    let tls = ca.client(None);
+    let request = ApiVersionsRequest::default();
     let seconds = |is_shared: bool, (connections, requests): (u16, u32)| {
         let began = Instant::now();
         for shard in (0..4).cycle().take(connections.into()) {
             let to =
                 if is_shared { ("127.0.0.2", port) } else { ("127.0.0.1", broker.port() + shard) };
-            let (socket, name) = (TcpStream::connect(to).unwrap(), format!("s{shard}.example.org"));
+            let socket = TcpStream::connect(to).unwrap();
+            let name = format!("s{shard}.example.org");
             socket.set_nodelay(true).unwrap();
             let mut client = RawClient::over(ClientStream::secure(socket, &name, &tls).unwrap());
             (0..requests).for_each(|_| assert_eq!(client.call(0, &request).error_code, 0));

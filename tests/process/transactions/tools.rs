@@ -106,7 +106,8 @@ fn check_numbers(broker: &Broker, expected: [u32; 5]) {
 #[test]
 fn readers_leave_out_what_is_not_committed_and_say_what_they_wait_for() {
     let (broker, at) = &mut start(&["--page", "127.0.0.1:0"]);
-    let (writer, member) = (Writer::new(at, "writer"), &member(at, GROUP));
+    let writer = Writer::new(at, "writer");
+    let member = &member(at, GROUP);
     // Each value is its own offset. The markers are at 1, 3 and 6.
     writer.begin("0").stage(member, 1).commit();
     writer.begin("2").abort();
@@ -138,7 +139,8 @@ fn readers_leave_out_what_is_not_committed_and_say_what_they_wait_for() {
 #[test]
 fn a_group_that_waits_names_its_transaction_and_the_page_aborts_it() {
     let (broker, at) = &start(&["--page", "127.0.0.1:0", "--page-changes", METRICS[0], METRICS[1]]);
-    let (browser, writer) = (Browser::at(broker), Writer::new(at, "stuck"));
+    let browser = Browser::at(broker);
+    let writer = Writer::new(at, "stuck");
     writer.begin("open");
     run(at, "group reset-offsets readers --topic t:0 --to-earliest --execute");
     produce(at, "t -p 0", "behind\n".repeat(677));

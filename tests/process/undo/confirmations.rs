@@ -92,8 +92,10 @@ fn a_shorter_time_in_the_trash_asks_too() {
 
 #[test]
 fn apply_counts_all_its_settings_together_and_changes_nothing_unless_confirmed() {
-    let (broker, dir) = (filled(&[]), Scratch::new());
-    let (at, file) = (&broker.address(), dir.path.join("all.toml"));
+    let broker = filled(&[]);
+    let dir = Scratch::new();
+    let at = &broker.address();
+    let file = dir.path.join("all.toml");
     let apply = |text: &str, options: &str| -> Ran {
         fs::write(&file, format!("{text}\n[topics.new]\n")).unwrap();
         ask(at, &format!("apply {} {options}", file.display()))
@@ -123,7 +125,8 @@ fn apply_counts_all_its_settings_together_and_changes_nothing_unless_confirmed()
 #[test]
 fn the_page_tells_the_count_before_it_deletes() {
     let broker = filled(&["--page", "127.0.0.1:0", "--page-changes"]);
-    let (browser, at) = (Browser::at(&broker), &broker.address());
+    let browser = Browser::at(&broker);
+    let at = &broker.address();
     let form = "topic=t&confirm=t&settings=retention.ms=1";
     let told = browser.insist("POST", "change/alter-topic", form);
     assert_eq!(

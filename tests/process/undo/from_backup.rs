@@ -162,7 +162,8 @@ fn three_nodes_get_the_backup_before_a_time_with_its_replicas_from_the_groups_th
 
 #[test]
 fn only_committed_transactions_come_back_and_an_open_one_holds_nothing_up() {
-    let (broker, dir) = (Broker::small(1, &["--groups", "5"]), Scratch::new());
+    let broker = Broker::small(1, &["--groups", "5"]);
+    let dir = Scratch::new();
     let at = &broker.address();
     run(at, &dir, "hutong topic create orders; hutong topic create other -p 5");
     let consumer: BaseConsumer = config(at).set("group.id", "billing").create().unwrap();
@@ -394,7 +395,8 @@ fn the_backups_of_earlier_releases_give_the_records_that_a_whole_restore_gives()
         ("1b980ab", "copy", "backup=copy", "orders payments steps-1"),
         ("7c5deea", "backup", bucket, "aborted-2 open-2 tiered-1 hurried jobs-2"),
     ] {
-        let (broker, dir) = (Broker::small(1, &[]), Scratch::new());
+        let broker = Broker::small(1, &[]);
+        let dir = Scratch::new();
         unpack(&format!("{release}/{shape}.tar.zst"), &dir.path.join(shape));
         run(&broker.address(), &dir, &format!("{place} topics='{topics}'{script}"));
     }

@@ -156,7 +156,8 @@ fn a_cluster_without_a_trash_says_that_a_deletion_is_final() {
 #[test]
 fn one_command_undoes_what_apply_has_deleted_in_a_cluster() {
     let nodes = Nodes::start(3, &[]);
-    let (at, dir) = (&nodes.bootstrap(), Scratch::new());
+    let at = &nodes.bootstrap();
+    let dir = Scratch::new();
     for topic in ["a", "b", "c"] {
         run(at, &format!("topic create {topic} --partitions 6"));
         produce(at, &format!("{topic} -K :"), "1:1\n2:2\n3:3\n4:4\n");
@@ -249,7 +250,8 @@ fn a_topic_with_readers_is_only_replaced_by_force() {
 #[test]
 fn the_page_lists_the_trash_and_replaces_a_topic_only_when_told() {
     let broker = Broker::small(2, &["--page", "127.0.0.1:0", "--page-changes"]);
-    let (browser, at) = (Browser::at(&broker), &broker.address());
+    let browser = Browser::at(&broker);
+    let at = &broker.address();
     produce(at, "t", "old\n");
     assert_eq!(browser.change("delete-topic", "topic=t&confirm=t"), 200);
     produce(at, "t", "new\n");

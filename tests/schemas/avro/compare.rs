@@ -100,7 +100,8 @@ impl Case {
                 agree(ours.is_empty() == *can_read, ours)
             }
             Question::Record { content, in_blocks, json } => {
-                let (schema, content) = (schema?, BASE64_STANDARD.decode(content)?);
+                let schema = schema?;
+                let content = BASE64_STANDARD.decode(content)?;
                 for written in [&content, &BASE64_STANDARD.decode(in_blocks)?] {
                     schema.check(written)?;
                     let ours = String::from_utf8(schema.to_json(written)?)?;
@@ -111,7 +112,8 @@ impl Case {
                 agree(ours == content, ours)
             }
             Question::Damaged { content, is_good } => {
-                let (schema, content) = (schema?, BASE64_STANDARD.decode(content)?);
+                let schema = schema?;
+                let content = BASE64_STANDARD.decode(content)?;
                 let ours = [schema.check(&content), schema.to_json(&content).map(drop)];
                 agree(ours.iter().all(|verdict| verdict.is_ok() == *is_good), ours)
             }

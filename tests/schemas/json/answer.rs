@@ -18,8 +18,8 @@ struct Case {
 fn main() -> Result<(), Box<dyn Error>> {
     for line in io::stdin().lines() {
         let Case { schemas: [left, right], values } = serde_json::from_str(&line?)?;
-        let (left, right) =
-            (JsonSchema::parse(left.get(), &[])?, JsonSchema::parse(right.get(), &[])?);
+        let left = JsonSchema::parse(left.get(), &[])?;
+        let right = JsonSchema::parse(right.get(), &[])?;
         let verdicts = [(&left, &right), (&right, &left)].map(|(schema, other)| {
             let rules = |is_lenient| {
                 let differences = schema.can_read(other, Policy { is_lenient });

@@ -50,7 +50,8 @@ pub fn run(args: &Diff) -> Result<(String, Vec<String>), Error> {
     for (log, other) in [(&a, &b), (&b, &a)] {
         let alone = log.tags.iter().filter(|total| !is_paired(total));
         warnings.extend(alone.map(|total| {
-            let (has, not) = (log.path.display(), other.path.display());
+            let has = log.path.display();
+            let not = other.path.display();
             format!("{has} has {}, {not} has not; left out", total.name())
         }));
     }

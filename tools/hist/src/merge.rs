@@ -28,7 +28,8 @@ struct Log {
 impl Log {
     fn read(path: &Path, args: &Merge) -> Result<Log, Error> {
         let mut reader = LogReader::open(path)?;
-        let (mut intervals, mut totals) = (Vec::new(), Vec::new());
+        let mut intervals = Vec::new();
+        let mut totals = Vec::new();
         let mut earliest = f64::INFINITY;
         for interval in &mut reader {
             let (interval, histogram) = interval?;
@@ -42,7 +43,8 @@ impl Log {
                 intervals.push(interval);
             }
         }
-        let (run_start, torn) = (reader.run_start(), reader.torn());
+        let run_start = reader.run_start();
+        let torn = reader.torn();
         Ok(Log { intervals, totals, earliest, run_start, torn })
     }
 

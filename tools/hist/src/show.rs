@@ -71,7 +71,8 @@ fn text(log: &Totals, unit: Unit) -> String {
         return format!("{}: no intervals\n", log.path.display());
     }
     let texts = log.tags.iter().map(|total| {
-        let (table, bars) = (table(total, unit), distribution(&total.histogram, unit));
+        let table = table(total, unit);
+        let bars = distribution(&total.histogram, unit);
         format!("{}\n\n{table}{bars}", headline(&log.path, total))
     });
     Vec::from_iter(texts).join("\n")
@@ -123,7 +124,8 @@ fn distribution(histogram: &Histogram<u64>, unit: Unit) -> String {
     for (bound, count) in rows {
         let share = count as f64 / histogram.len() as f64;
         let bar = bar(count as f64 / most);
-        let (bound, count) = (units::tick(bound), units::count(count));
+        let bound = units::tick(bound);
+        let count = units::count(count);
         let line = format!("  {bound:<9}{count:>12}{:>10}  {bar}", percent(share));
         writeln!(text, "{}", line.trim_end()).expect("a string");
     }

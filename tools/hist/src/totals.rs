@@ -46,7 +46,8 @@ impl Totals {
         if let Some(tag) = tag {
             tags.retain(|total| total.tag.as_deref() == Some(tag));
             if tags.is_empty() {
-                let (path, tag) = (path.to_path_buf(), tag.to_string());
+                let path = path.to_path_buf();
+                let tag = tag.to_string();
                 return Err(Error::NoSuchTag { path, tag, there });
             }
         }

@@ -148,7 +148,8 @@ fn what_is_wrong_is_one_sentence() {
     let text = fs::read_to_string(&good).unwrap();
     let broken = folder.write("broken.hlog", text.replacen("HISTF", "HOSTF", 1));
     let empty = folder.write("empty.hlog", "#[Histogram log format version 1.3]\n");
-    let (missing, svg) = (folder.name("no/a.hlog"), folder.name("p.svg"));
+    let missing = folder.name("no/a.hlog");
+    let svg = folder.name("p.svg");
     let away = folder.name("no/p.svg");
     assert_sentence(&["show", &missing], &["no/a.hlog", "there is no such file"]);
     assert_sentence(&["show", &folder.name("")], &["it is a folder"]);
@@ -261,7 +262,8 @@ fn a_picture_is_xml_with_each_runs_name() {
 #[test]
 fn markup_and_control_characters_in_names_stay_text() {
     let folder = Folder::new();
-    let (log, svg) = (folder.log("<b>]]>&\u{1}.hlog", 0, &[None], 1), folder.name("p.svg"));
+    let log = folder.log("<b>]]>&\u{1}.hlog", 0, &[None], 1);
+    let svg = folder.name("p.svg");
     prints(&["plot", &log, "-o", &svg, "--title", "</title><script/>"]);
     let text = fs::read_to_string(&svg).unwrap();
     let picture = roxmltree::Document::parse(&text).unwrap();

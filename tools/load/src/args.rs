@@ -193,7 +193,9 @@ impl SendArgs {
     /// The settings as text for people.
     pub fn says(&self) -> String {
         let plural = if self.batch_records == 1 { "" } else { "s" };
-        let (acks, records, bytes) = (self.acks, self.batch_records, self.record_bytes);
+        let acks = self.acks;
+        let records = self.batch_records;
+        let bytes = self.record_bytes;
         format!(", acks {acks}, {records} record{plural} of {bytes} bytes a request")
     }
 }

@@ -110,17 +110,20 @@ type Made = (Histogram<u64>, Vec<Connection>);
 /// # Errors
 /// A message about the first connection that failed.
 pub fn handshakes(args: &HandshakesArgs) -> anyhow::Result<()> {
-    let (login, stop) = (args.login()?, Arc::<AtomicBool>::default());
+    let login = args.login()?;
+    let stop = Arc::<AtomicBool>::default();
     hutong_client::command_line::signals::stop_on_signal(stop.clone())?;
     // What either side sets up only once is not the cost of a connection.
     let first = Connection::open_first_as(&args.bootstrap.brokers, ANSWER_TIMEOUT, &login)?;
     let algorithms = first.into_stream().into_parts().1.and_then(|tls| tls.algorithms());
     let cpu = || args.pid.map(cpu_of).transpose();
     let memory = || args.hold.and(args.pid).map(memory_of).transpose();
-    let (cpu_before, memory_before) = (cpu()?, memory()?);
+    let cpu_before = cpu()?;
+    let memory_before = memory()?;
     let run = Run { args, login, began: Instant::now(), next: AtomicU64::new(0), stop };
     let (times, mut held) = run.on_all_threads()?;
-    let (took, connections) = (run.began.elapsed(), times.len());
+    let took = run.began.elapsed();
+    let connections = times.len();
     ensure!(connections > 0, "it ended before the first connection: nothing was measured");
     let used = cpu()?.zip(cpu_before).map(|(after, before)| after.saturating_sub(before));
     if args.hold.is_some() {
@@ -152,7 +155,8 @@ impl Run<'_> {
         thread::scope(|scope| {
             let start = |_| thread::Builder::new().spawn_scoped(scope, work);
             let threads: Result<Vec<_>, _> = (0..self.args.threads).map(start).collect();
-            let (mut all_times, mut all_held) = (histogram(), Vec::new());
+            let mut all_times = histogram();
+            let mut all_held = Vec::new();
             for thread in threads.inspect_err(|_| stop()).context("can't start a thread")? {
                 let (times, held) =
                     thread.join().map_err(|_| anyhow!("a thread has panicked"))??;
@@ -165,7 +169,8 @@ impl Run<'_> {
 
     /// Makes one connection after the other.
     fn connect(&self) -> anyhow::Result<Made> {
-        let (mut times, mut held) = (histogram(), Vec::new());
+        let mut times = histogram();
+        let mut held = Vec::new();
         while let Some((at, due)) = self.wait_for_next() {
             let connection = Connection::open_as(at, ANSWER_TIMEOUT, &self.login)?;
             times.saturating_record(self.began.elapsed().saturating_sub(due).as_nanos() as u64);

@@ -66,8 +66,10 @@ impl Leaders {
     }
 
     fn new(topic: Topic, routes: Routes) -> Arc<Leaders> {
-        let (partitions, routes) = (routes.partitions(), Arc::new(routes));
-        let (complete, complete_at) = (routes.clone(), Instant::now());
+        let partitions = routes.partitions();
+        let routes = Arc::new(routes);
+        let complete = routes.clone();
+        let complete_at = Instant::now();
         let known = Known { routes, complete, complete_at, failure: None, resets: Vec::new() };
         let (stale, has_thread) = Default::default();
         Arc::new(Leaders { topic, partitions, known: Mutex::new(known), stale, has_thread })
@@ -112,7 +114,8 @@ impl Leaders {
     /// starts at the first trouble, so that its questions aren't a part of what a run measures.
     pub fn follow(self: &Arc<Leaders>) {
         if !self.topic.brokers.is_empty() && !self.has_thread.swap(true, Ordering::Relaxed) {
-            let (weak, brokers) = (Arc::downgrade(self), self.topic.brokers.clone());
+            let weak = Arc::downgrade(self);
+            let brokers = self.topic.brokers.clone();
             let builder = thread::Builder::new().name("leaders".into());
             let started = builder.spawn(move || keep_asking(&weak, brokers));
             self.has_thread.store(started.is_ok(), Ordering::Relaxed);
@@ -134,7 +137,8 @@ impl Leaders {
 
     /// Asks the first of the brokers, and adds those that it names.
     fn ask(&self, brokers: &mut Vec<Endpoint>) -> anyhow::Result<()> {
-        let (topic, asked) = (&self.topic, Instant::now());
+        let topic = &self.topic;
+        let asked = Instant::now();
         let mut cluster = Cluster::connect_as(&brokers[..1], ANSWER_TIMEOUT, &topic.login)?;
         let routes = topic.look_up(&mut cluster)?.with_context(|| topic.missing())?;
         *brokers = routes.and_brokers(brokers);

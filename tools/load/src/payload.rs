@@ -85,7 +85,8 @@ impl Pool {
             keys_of[partition_of_key(&key, partitions)].push(key);
         }
         let variants = (variants / partitions).max(1);
-        let (mut batches, mut by_partition) = (Vec::new(), vec![Vec::new(); partitions]);
+        let mut batches = Vec::new();
+        let mut by_partition = vec![Vec::new(); partitions];
         for (partition, keys) in keys_of.iter().enumerate().filter(|(_, keys)| !keys.is_empty()) {
             for _ in 0..variants.min(keys.len()) {
                 by_partition[partition].push(batches.len() as u32);

@@ -34,7 +34,8 @@ impl Routes {
     pub fn of(cluster: &Cluster, metadata: &MetadataResponse) -> Option<Routes> {
         let partitions =
             &metadata.topics.first().filter(|it| !it.partitions.is_empty())?.partitions;
-        let (mut leaders, mut epochs) = (vec![None; partitions.len()], vec![-1; partitions.len()]);
+        let mut leaders = vec![None; partitions.len()];
+        let mut epochs = vec![-1; partitions.len()];
         for partition in partitions {
             let number = usize::try_from(partition.partition_index).ok()?;
             *leaders.get_mut(number)? = cluster.dialer(*partition.leader_id).ok().map(|it| it.at);
@@ -115,7 +116,8 @@ mod tests {
         for (brokers, partitions, clients) in [(1, 1, 1), (1, 7, 3), (3, 16, 7), (2, 5, 9)] {
             let leaders = (0..partitions).map(|p| Some(broker(p as u16 % brokers))).collect();
             let routes = Routes { leaders, epochs: vec![0; partitions] };
-            let (mut parts, mut all) = (vec![0; partitions], vec![0; partitions]);
+            let mut parts = vec![0; partitions];
+            let mut all = vec![0; partitions];
             for client in 0..clients {
                 let (at, part) = routes.pick(Share::Part { client, of: clients }).unwrap();
                 let whole = routes.pick(Share::All { client }).unwrap();

@@ -135,7 +135,8 @@ pub fn run(
     for (number, worker) in workers.into_iter().enumerate() {
         place.start(number, move || worker.run())?;
     }
-    let (description, stop) = (setup.description, place.stop.clone());
+    let description = setup.description;
+    let stop = place.stop.clone();
     Ok(collect(Run { description, span, workers: threads, log, stop, inbox }))
 }
 

@@ -60,13 +60,15 @@ impl Topic {
     /// A message, if no broker can be reached, the topic can't be created, or it has another number
     /// of partitions.
     pub fn prepare(&self, new: Option<NewTopicArgs>) -> anyhow::Result<Routes> {
-        let (mut cluster, name) = (self.reach()?, &self.name);
+        let mut cluster = self.reach()?;
+        let name = &self.name;
         let mut created = false;
         let deadline = Instant::now() + LEADERS_TIMEOUT;
         loop {
             match self.look_up(&mut cluster)? {
                 Some(routes) if routes.is_complete() => {
-                    let (have, want) = (routes.partitions(), new.and_then(|new| new.partitions));
+                    let have = routes.partitions();
+                    let want = new.and_then(|new| new.partitions);
                     if let Some(want) = want.filter(|want| *want as usize != have) {
                         bail!(
                             "topic {name} has {have} partition{}, not {want}; choose another \
@@ -140,7 +142,8 @@ impl Topic {
         partitions: usize,
         end: End,
     ) -> anyhow::Result<Vec<i64>> {
-        let (name, key) = (&self.name, topic(&self.name));
+        let name = &self.name;
+        let key = topic(&self.name);
         let topics = cluster.metadata(Some(slice::from_ref(name)))?.topics;
         ensure!(topics.first().is_some_and(|topic| topic.error_code == 0), self.missing());
         let mut found = at_time(cluster, &topics, end as i64);

@@ -14,7 +14,8 @@ pub const MEETING_MESSAGES: u64 = MEETING.len() as u64;
 
 /// How many bytes a meeting takes in the TCP stream, with the heads of its frames.
 pub const MEETING_BYTES: u64 = {
-    let (mut bytes, mut at) = (0, 0);
+    let mut bytes = 0;
+    let mut at = 0;
     while at < MEETING.len() {
         bytes += HEAD_BYTES + MEETING[at].len();
         at += 1;

@@ -93,15 +93,18 @@ fn main() -> ExitCode {
 fn run_all(arguments: Arguments) -> ExitCode {
     let Arguments { first, to, jobs, keep_going, .. } = arguments;
     let (results, finished) = channel();
-    let (began, all) = (Instant::now(), to - first.seed);
+    let began = Instant::now();
+    let all = to - first.seed;
     let work = Arc::new(Work { arguments, next: AtomicU64::new(first.seed), began, results });
     survive_panics(work.clone());
     (0..jobs).for_each(|_| spawn_worker(work.clone()));
     let mut total = Report::default();
     let mut passed = 0;
     let mut told = began;
-    let (mut failed, mut panics) = (Vec::new(), 0);
-    let (mut seeds, mut threads) = (0_u64, jobs);
+    let mut failed = Vec::new();
+    let mut panics = 0;
+    let mut seeds = 0_u64;
+    let mut threads = jobs;
     while threads > 0 {
         let Some((seed, result)) = finished.recv().expect("`work` has the sender") else {
             threads -= 1;

@@ -132,7 +132,8 @@ impl Network {
     /// A dial reaches the other node, or fails.
     pub fn dialed(&mut self, world: &mut World, id: u64, since: u64) {
         let Some(link) = self.links.get(&id) else { return };
-        let (from, to) = (link.ends[0].place, link.ends[1].place);
+        let from = link.ends[0].place;
+        let to = link.ends[1].place;
         let number = link.ends[0].connection;
         let there = self.silent_until(from.node, to.node, world.now);
         let back = self.silent_until(to.node, from.node, world.now);
@@ -218,7 +219,8 @@ impl Network {
     /// Delivers something to one end of a connection.
     pub fn packet(&mut self, world: &mut World, id: u64, to: usize) {
         let Some(link) = self.links.get(&id) else { return };
-        let (sender, receiver) = (link.ends[1 - to].place, link.ends[to].place);
+        let sender = link.ends[1 - to].place;
+        let receiver = link.ends[to].place;
         let stalled = Some(link.stalled_until).filter(|until| *until > world.now);
         let silent = self.silent_until(sender.node, receiver.node, world.now);
         if let Some(until) = stalled.max(silent) {
@@ -367,7 +369,8 @@ impl Network {
             link.ends[1 - side].paused = false;
             link.flows[side].packets.clear();
             let other = link.ends[1 - side].state;
-            let (place, connection) = (link.ends[side].place, link.ends[side].connection);
+            let place = link.ends[side].place;
+            let connection = link.ends[side].connection;
             self.ends.remove(&(place, connection));
             if matches!(other, State::Gone) || side == 0 && other == State::Dialing {
                 self.forget(id);

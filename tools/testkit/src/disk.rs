@@ -342,7 +342,8 @@ impl Disk {
     fn perform_dense(&mut self, output: Output) -> Option<Input> {
         match output {
             Output::RunJob(mut job) => {
-                let (now, mut output_files) = (self.job_time.unwrap_or(Wallclock(0)), Vec::new());
+                let now = self.job_time.unwrap_or(Wallclock(0));
+                let mut output_files = Vec::new();
                 loop {
                     let Some(mut report) = job.step(&mut ForJobs(self), now) else { continue };
                     output_files.append(&mut report.files);

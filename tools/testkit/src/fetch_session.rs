@@ -26,7 +26,8 @@ pub fn changes(response: &FetchResponse) -> String {
 }
 
 fn partition(part: &PartitionData) -> String {
-    let (number, end) = (part.partition_index, part.high_watermark);
+    let number = part.partition_index;
+    let end = part.high_watermark;
     if part.error_code != 0 {
         return format!("{number}: {}", ErrorCode(part.error_code).name());
     }

@@ -66,7 +66,8 @@ impl Server {
     pub fn spawn(command: &mut Command, log: &Log) -> Server {
         kill_with_test(command.stdout(Stdio::null()).stderr(Stdio::piped()));
         let mut child = command.spawn().unwrap();
-        let (stderr, lines) = (child.stderr.take().unwrap(), log.0.clone());
+        let stderr = child.stderr.take().unwrap();
+        let lines = log.0.clone();
         let (tell, ready) = mpsc::channel();
         let reader = std::thread::spawn(move || {
             for line in BufReader::new(stderr).lines().map_while(Result::ok) {

@@ -103,7 +103,8 @@ pub fn delete_share_offsets(group: &str, topic: &str) -> DeleteShareGroupOffsets
 /// The frame of a request of a share group in any version, even one that the codec lacks.
 pub fn share_frame<R: Request>(version: i16, request: &R, flags: Flags) -> Vec<u8> {
     let known = version.min(R::VERSIONS.max);
-    let (mut whole, mut body) = (frame(known, request), Vec::new());
+    let mut whole = frame(known, request);
+    let mut body = Vec::new();
     request.encode(&mut body, known).expect("it fits its version");
     whole.truncate(whole.len() - body.len());
     whole[6..8].copy_from_slice(&version.to_be_bytes());
@@ -116,7 +117,8 @@ pub fn share_frame<R: Request>(version: i16, request: &R, flags: Flags) -> Vec<u
 /// Decodes the answer to such a frame. The lag of version 1 is taken out if there is one partition.
 pub fn share_answer<R: Request>(version: i16, answer: Bytes) -> R::Response {
     const HEADER_BYTES: usize = 5;
-    let (header, mut body) = (&answer[..HEADER_BYTES], answer[HEADER_BYTES..].to_vec());
+    let header = &answer[..HEADER_BYTES];
+    let mut body = answer[HEADER_BYTES..].to_vec();
     match (R::KEY, version) {
         (share::ACKNOWLEDGE_KEY, share::FLAGS_FROM..) => {
             body = share::without_lock_duration(&body).expect("it has one").into();
@@ -162,7 +164,8 @@ impl Got {
     fn of(response: &ShareFetchResponse, ms: u64) -> Got {
         let mut got = Got { errors: errors(response), ms, ..Got::default() };
         for part in response.responses.iter().flat_map(|topic| &topic.partitions) {
-            let (bytes, mut all) = (part.records.clone().unwrap_or_default(), Vec::new());
+            let bytes = part.records.clone().unwrap_or_default();
+            let mut all = Vec::new();
             for (place, _) in batches(&bytes) {
                 let batch = Unpacked::new(&bytes[place], &mut { u64::MAX }).expect("a sound batch");
                 let records = batch.records().map(|record| record.expect("a sound record"));
@@ -204,7 +207,8 @@ impl Worker {
         for _ in 0..100 {
             let answer = cluster.ask_coordinator(group, &beat(group, &member, 0, &[partition.0]));
             if answer.assignment.is_some_and(|it| !it.topic_partitions.is_empty()) {
-                let (group, leader) = (group.to_owned(), cluster.leader_of(partition));
+                let group = group.to_owned();
+                let leader = cluster.leader_of(partition);
                 let partition = (cluster.topic_id(partition.0), partition.1);
                 return Worker {
                     group,
@@ -280,7 +284,8 @@ impl Worker {
     /// Accepts all that is there now, and returns it in the order in which it came.
     #[track_caller]
     pub fn drain(&mut self, cluster: &mut Cluster) -> Vec<(i64, i16)> {
-        let (mut all, mut got) = (Vec::new(), self.poll(cluster, 500));
+        let mut all = Vec::new();
+        let mut got = self.poll(cluster, 500);
         while !got.records.is_empty() {
             all.extend(&got.records);
             got = self.fetch(cluster, 500, 0, &got.all(Verdict::Accept));

@@ -118,11 +118,13 @@ fn packs(bytes: f64) -> Result<()> {
         let local = (128 << 20) / partitions;
         let topic = format!("--partitions {partitions} --config local.retention.bytes={local}");
         let nodes = start(&free_ports(3)?, nth > 0, &topic)?;
-        let (leader, before) = (&nodes[0], requests(&nodes[0], "put")?);
+        let leader = &nodes[0];
+        let before = requests(&nodes[0], "put")?;
         let written = fill(&nodes, bytes)?;
         let dense = nodes.iter().map(|it| it.metric("hutong_group_dense_bytes", ""));
         let dense = dense.collect::<Result<Vec<_>>>()?.into_iter().fold(0.0, f64::max);
-        let (own, follower) = (disk_bytes(leader)?, disk_bytes(&nodes[1])?);
+        let own = disk_bytes(leader)?;
+        let follower = disk_bytes(&nodes[1])?;
         let rows = [
             ("bytes that the leader writes for a byte", own.1 / written),
             ("bytes that it reads", own.0 / written),
@@ -134,12 +136,14 @@ fn packs(bytes: f64) -> Result<()> {
             continue;
         }
         let packed = leader.metric("hutong_topic_bucket_bytes", "load")?;
-        let (puts, gets) = (requests(leader, "put")?, requests(leader, "get")?);
+        let puts = requests(leader, "put")?;
+        let gets = requests(leader, "get")?;
         let on_disk = leader.metric("hutong_topic_bytes", "load")?;
         let read = run(&format!("./hutong consume load --until-end --format \\n {}", leader.to))?;
         let records = leader.metric("hutong_group_records_total", "")?;
         ensure!(read.lines().count() as f64 == records, "a consumer hasn't got all records");
-        let (after, cold) = (requests(leader, "get")?, written - on_disk);
+        let after = requests(leader, "get")?;
+        let cold = written - on_disk;
         let rows = [
             ("PUTs for a GiB of packs", (puts.0 - before.0) / packed * GIB),
             ("bytes uploaded for a packed byte", (puts.1 - before.1) / packed),
@@ -164,7 +168,8 @@ fn new_node(bytes: f64) -> Result<()> {
         let began = now();
         // It returns when the node votes.
         run(&format!("./hutong cluster add 2@127.0.0.1:{} {}", ports[1], first[0].to))?;
-        let (took, new) = (now() - began, new.ready()?);
+        let took = now() - began;
+        let new = new.ready()?;
         let received = new.metric("hutong_peer_received_bytes_total", "")?;
         let packs = requests(&new, "get")?.0 - PROBE_GETS;
         let rows = [
@@ -196,7 +201,8 @@ fn backups(bytes: f64) -> Result<()> {
         node.until("back itself up", || Ok(made() >= count)).and_then(|()| requests(node, "put"))
     };
     // The second one may follow a long first one at once.
-    let (first, idle) = (after(3)?, after(3 + IDLE)?);
+    let first = after(3)?;
+    let idle = after(3 + IDLE)?;
     table.row("MiB in packs", &[node.metric("hutong_topic_bucket_bytes", "load")? / MIB]);
     table.row("MiB of the journal", &[node.metric("hutong_group_journal_bytes", "")? / MIB]);
     table.row("MiB that the first backup uploads", &[(first.1 - before.1) / MIB]);

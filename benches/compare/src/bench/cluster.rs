@@ -136,7 +136,8 @@ impl CatchUp {
         let mut measure = |side, node: &Node| {
             let load =
                 |words| node.load(&format!("produce {words} {}", lasting(2.0, self.seconds)));
-            let (many, one) = (load("--connections 4 --in-flight 512")?, load("--in-flight 1")?);
+            let many = load("--connections 4 --in-flight 512")?;
+            let one = load("--in-flight 1")?;
             table.column(side, &[("requests/s", many.get(RATE)?)]);
             for part in ["p50", "p99"] {
                 let micros = one.get(&format!("latency/produce/{part}_ns"))? / 1e3;
@@ -204,7 +205,8 @@ impl CatchUp {
             &[(position(&nodes[leads], "flush") - written) / 1024.0 / MIB],
         );
         nodes[away] = Node::spawn(&nodes[away].line)?;
-        let (back, mut seen) = (now(), Vec::new());
+        let back = now();
+        let mut seen = Vec::new();
         let (caught_up, last) = loop {
             let (at, end) = watch(&nodes[away], &nodes[leads])?;
             if at > 0.0 && at + MIB >= end {
@@ -220,7 +222,9 @@ impl CatchUp {
         let speed = (last - from) / 1e6 / (caught_up - began);
         table.row("seconds until it had all", &[caught_up - back]);
         table.row("MB/s of catching up, from the first byte", &[speed]);
-        let (three, two, beside) = (p99(with_three)?, p99(with_two)?, p99((back, caught_up))?);
+        let three = p99(with_three)?;
+        let two = p99(with_two)?;
+        let beside = p99((back, caught_up))?;
         table.row("p99 in ms of 1,000 records/s, sent to received, with three nodes", &[three]);
         table.row("with two nodes", &[two]);
         table.row("while one catches up", &[beside]);

@@ -30,7 +30,8 @@ pub fn footprint() -> Result<()> {
         ("16 shards", "first", "data", "--shards 16 --no-pin", Some(few)),
         ("16 shards", "second", "data", "--shards 16 --no-pin", None),
     ] {
-        let (ports, began) = ("--listen 127.0.0.1:0 --page 127.0.0.1:0", now());
+        let ports = "--listen 127.0.0.1:0 --page 127.0.0.1:0";
+        let began = now();
         let mut node =
             Node::start(&format!("./hutong serve --data-dir {folder} {ports} {options}"))?;
         let row = format!("{name}, {start} start");
@@ -77,7 +78,8 @@ impl Futex {
         // The load is steady once the first segment was kept.
         let began = now();
         node.until("keep a segment", || Ok(!kept_segments().is_empty() || now() > began + 20.0))?;
-        let (before, shard) = (kept_segments(), shard_thread(&node)?);
+        let before = kept_segments();
+        let shard = shard_thread(&node)?;
         // Our children begin with SIGINT blocked.
         let trace = "env --default-signal=INT strace -qq -k -e trace=futex -o calls";
         let mut strace = spawn(&format!("{trace} -p {shard}"))?;
@@ -85,7 +87,8 @@ impl Futex {
         strace.ended().or(load.ended()).map_or(Ok(()), |why| bail!(why))?;
         strace.signal(Signal::SIGINT);
         strace.wait(std::time::Duration::from_secs(60), |_| {})?;
-        let (after, calls) = (kept_segments(), fs::read_to_string("calls")?);
+        let after = kept_segments();
+        let calls = fs::read_to_string("calls")?;
         // Each call is followed by its stack. Only glibc itself has locks of this kind.
         let locks = ["__lll_lock_wait_private", "__lll_lock_wake_private"];
         let of_glibc: usize = locks.iter().map(|lock| calls.matches(lock).count()).sum();
@@ -146,7 +149,9 @@ impl Heartbeats {
         sched_setaffinity(Pid::from_raw(0), &cpu).context("can't run on CPU 0")?;
         for _ in 0..self.rounds.get() {
             let node = Node::fresh("data", &format!("taskset -c 1 {SERVE} {UNPINNED}"))?;
-            let (groups, seconds, pid) = (self.groups, self.seconds, node.process.pid());
+            let groups = self.groups;
+            let seconds = self.seconds;
+            let pid = node.process.pid();
             let words =
                 format!("--groups {groups} --interval 5s --duration {seconds}s --pid {pid}");
             let said = run(&format!("./hutong-load heartbeats {words} {}", node.to))?;
@@ -163,7 +168,9 @@ impl Heartbeats {
         let clients = (0..self.groups).map(|_| TcpStream::connect(&address));
         let clients = clients.collect::<Result<Vec<_>, _>>()?;
         let client = |number: u32| &clients[(number % self.groups) as usize];
-        let (rate, before, began) = (self.groups / 5, echo.process.cpu_seconds(), now());
+        let rate = self.groups / 5;
+        let before = echo.process.cpu_seconds();
+        let began = now();
         for number in 0..rate * self.seconds.get() {
             pause((began + f64::from(number) / f64::from(rate) - now()).max(0.0))?;
             // As long as what a member says and is told.
@@ -184,7 +191,8 @@ pub fn echo() -> Result<()> {
     listen(&listener, Backlog::MAXCONN)?;
     epoll.add(&listener, EpollEvent::new(EpollFlags::EPOLLIN, u64::MAX))?;
     say(&format!("echo ready: {}", listener.local_addr()?))?;
-    let (mut events, mut bytes) = ([EpollEvent::empty(); 64], [0; 4096]);
+    let mut events = [EpollEvent::empty(); 64];
+    let mut bytes = [0; 4096];
     let mut clients = Vec::<TcpStream>::new();
     loop {
         let ready = epoll.wait(&mut events, EpollTimeout::NONE)?;

@@ -30,7 +30,8 @@ pub struct Disks {
 
 impl Disks {
     pub fn new() -> Result<Disks> {
-        let (mut root, mut controller) = (Path::new(CGROUPS).join("blkio"), ":blkio:/");
+        let mut root = Path::new(CGROUPS).join("blkio");
+        let mut controller = ":blkio:/";
         if !root.is_dir() {
             (root, controller) = (CGROUPS.into(), "0::/");
             put(&root.join("cgroup.subtree_control"), "+io")?;

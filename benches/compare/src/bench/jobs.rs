@@ -19,7 +19,8 @@ const CHUNK: usize = 100_000;
 
 /// The records for each second, and for each second of the broker's CPU.
 pub fn consume(node: &Node, options: &str, seconds: f64) -> Result<(f64, f64)> {
-    let (pid, ms) = (node.process.pid(), seconds * 1e3);
+    let pid = node.process.pid();
+    let ms = seconds * 1e3;
     let words =
         format!("queue {options} --duration {ms:.0}ms --broker-pid {pid} {} --json", node.to);
     let report = Report::of(spawn(&format!("taskset -c 1 ./hutong-load {words}"))?)?;
@@ -46,7 +47,8 @@ pub fn order(rounds: u32, seconds: f64, backlog: usize) -> Result<()> {
 pub fn workers(rounds: u32, seconds: f64) -> Result<()> {
     let node = Node::fresh("data", &format!("{SERVE} {ONE_SHARD}"))?;
     let most = 64.0 * (seconds + 2.0) / JOB_TIME.as_secs_f64();
-    let (topic, url) = (fill(&node, 10_000, most as usize)?, endpoint()?);
+    let topic = fill(&node, 10_000, most as usize)?;
+    let url = endpoint()?;
     let mut table = Table::new("jobs of 10 ms a second|one|64|64 to one");
     for _ in 0..rounds {
         for (title, is_ordered) in [("", false), (", with order", true)] {
@@ -66,7 +68,8 @@ pub fn workers(rounds: u32, seconds: f64) -> Result<()> {
 
 /// Makes a topic whose records have random keys, and returns its name.
 fn fill(node: &Node, keys: u32, records: usize) -> Result<String> {
-    let (topic, value) = (format!("keys-{keys}"), "x".repeat(VALUE_BYTES));
+    let topic = format!("keys-{keys}");
+    let value = "x".repeat(VALUE_BYTES);
     // The producer fits its batches to this: they have about 100 records, as in the other parts.
     node.topic(&format!("create {topic} --partitions 1 --config max.message.bytes=16384"))?;
     produce(node, &format!("{topic} -K :"), records, |_| {
@@ -86,7 +89,8 @@ fn produce(node: &Node, words: &str, records: usize, line: impl Fn(usize) -> Str
 
 /// The jobs that a new group finishes in a second, by the lag that the broker has stored.
 fn post(node: &Node, words: &str, is_ordered: bool, seconds: f64) -> Result<f64> {
-    let (group, to) = (format!("post-{:x}", fastrand::u64(..)), &node.to);
+    let group = format!("post-{:x}", fastrand::u64(..));
+    let to = &node.to;
     if is_ordered {
         run(&format!("./hutong group alter {group} --config hutong.order=key {to}"))?;
     }
@@ -98,7 +102,8 @@ fn post(node: &Node, words: &str, is_ordered: bool, seconds: f64) -> Result<f64>
             serde_json::from_str(&run(&format!("./hutong group describe {group} --json {to}"))?)?;
         anyhow::Ok((Report(told).get("0/partitions/0/lag")?, now()))
     };
-    let (before, after) = (look_after(1.0)?, look_after(seconds)?);
+    let before = look_after(1.0)?;
+    let after = look_after(seconds)?;
     worker.signal(Signal::SIGTERM);
     worker.wait(Duration::from_secs(30), |_| {})?;
     Ok((before.0 - after.0) / (after.1 - before.1))
@@ -107,7 +112,8 @@ fn post(node: &Node, words: &str, is_ordered: bool, seconds: f64) -> Result<f64>
 /// Starts a web application in this process, and returns its URL.
 fn endpoint() -> Result<String> {
     fn answer(mut socket: &TcpStream) -> io::Result<()> {
-        let (mut reader, mut line) = (BufReader::new(socket), String::new());
+        let mut reader = BufReader::new(socket);
+        let mut line = String::new();
         while reader.read_line(&mut line)? > 0 {
             if std::mem::take(&mut line) == "\r\n" {
                 io::Read::read_exact(&mut reader, &mut [0; VALUE_BYTES])?;

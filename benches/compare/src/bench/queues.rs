@@ -64,7 +64,8 @@ enum Part {
 impl Queues {
     pub fn run(&self) -> Result<()> {
         let parts = if self.only.is_empty() { Part::value_variants() } else { &self.only };
-        let (rounds, divisor) = (self.rounds.get(), if self.small { 50 } else { 1 });
+        let rounds = self.rounds.get();
+        let divisor = if self.small { 50 } else { 1 };
         parts.iter().try_for_each(|part| match part {
             Part::Backlog => self.backlog(),
             Part::Delayed => delayed(self.seconds),
@@ -86,7 +87,8 @@ impl Queues {
 
     fn beside_others(&self, hutong: &Node) -> Result<()> {
         let folder = kept_in(self.kafka_dir.as_deref())?;
-        let (kafka, rabbitmq) = (start_kafka(&folder)?, RabbitMq::start(&folder)?);
+        let kafka = start_kafka(&folder)?;
+        let rabbitmq = RabbitMq::start(&folder)?;
         fill(&kafka, "load", BACKLOG)?;
         let options =
             |consumers, records| format!("--consumers {consumers} --fetch-records {records}");
@@ -163,7 +165,8 @@ fn start_kafka(folder: &Path) -> Result<Node> {
     let command = Kafka::install(folder)?.prepare(&std::env::current_dir()?, &node)?;
     let process = Process::start("Kafka", &mut pinned("0", &command), Path::new("kafka.log"))?;
     let to = format!("--bootstrap 127.0.0.1:{}", ports[0]);
-    let (mut kafka, began) = (Node { process, line: String::new(), to }, now());
+    let mut kafka = Node { process, line: String::new(), to };
+    let began = now();
     while kafka.topic("create load --partitions 1 --if-not-exists --timeout 5").is_err() {
         if kafka.process.ended().is_some() || now() > began + 120.0 {
             bail!("Kafka did not get ready: {}", kafka.process.last_words());

@@ -27,8 +27,11 @@ impl RabbitMq {
         let jars = get_jars(&folder.join("perf-test"), include_str!("../../pom-rabbitmq.xml"))?;
         std::os::unix::fs::symlink(jars, "perf-test")?;
         let programs = install(&folder.join(format!("rabbitmq-{VERSION}")))?;
-        let (ports, here) = (free_ports(2)?, std::env::current_dir()?);
-        let (port, between_nodes, mapper) = (ports[0], ports[0] + 1, ports[1]);
+        let ports = free_ports(2)?;
+        let here = std::env::current_dir()?;
+        let port = ports[0];
+        let between_nodes = ports[0] + 1;
+        let mapper = ports[1];
         std::os::unix::fs::symlink(programs.join("epmd"), "epmd")?;
         let _port_mapper = spawn(&format!("./epmd -address 127.0.0.1 -port {mapper}"))?;
         let settings = format!(
@@ -82,7 +85,8 @@ impl RabbitMq {
 
 /// Returns the folder of its programs.
 fn install(folder: &Path) -> Result<PathBuf> {
-    let (prefix, complete) = (folder.join("env"), folder.join("complete"));
+    let prefix = folder.join("env");
+    let complete = folder.join("complete");
     if !complete.exists() {
         eprintln!("getting RabbitMQ {VERSION} with micromamba");
         let mut create = Command::new("micromamba");

@@ -96,7 +96,8 @@ pub struct Quotas {
 
 impl Quotas {
     pub fn run(&self) -> Result<()> {
-        let (port, mib) = (free_ports(1)?[0], f64::from(self.mib.get()));
+        let port = free_ports(1)?[0];
+        let mib = f64::from(self.mib.get());
         fs::write("password", format!("{:032x}", fastrand::u128(..)))?;
         let mut table = Table::new("clients|MiB/s|quota|MiB/s to quota");
         for shards in [1, 2] {
@@ -160,12 +161,16 @@ impl Tail {
             Some(rate) => f64::from(rate.get()),
             None => (node.load(&load)?.get(RATE)? / 2.0).ceil(),
         };
-        let (load, sink) = (format!("{load} --rate {rate}"), Node::start(SINK)?);
+        let load = format!("{load} --rate {rate}");
+        let sink = Node::start(SINK)?;
         let mut table = Table::new(&format!("{rate} requests/s|requests|disk|requests to disk"));
         for _ in 0..self.pairs.get() {
-            let (before, began) = (node.journal_writes()?, now());
-            let (requests, after) = (node.load(&load)?, node.journal_writes()?);
-            let (count, bytes) = (after.0 - before.0, after.1 - before.1);
+            let before = node.journal_writes()?;
+            let began = now();
+            let requests = node.load(&load)?;
+            let after = node.journal_writes()?;
+            let count = after.0 - before.0;
+            let bytes = after.1 - before.1;
             let writes = (count / (now() - began)).round();
             let each = ((bytes / count / 4096.0).ceil() * 4096.0).min(MIB);
             table.column("disk", &[("writes/s", writes), ("bytes each", each)]);

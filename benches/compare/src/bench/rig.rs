@@ -74,7 +74,8 @@ pub fn run(line: &str) -> Result<String> {
 
 /// Waits for a command. A load that missed its rate has a result all the same.
 fn finish(mut process: Process) -> Result<String> {
-    let (status, said) = (process.wait(Duration::from_secs(86_400), |_| {})?, process.said());
+    let status = process.wait(Duration::from_secs(86_400), |_| {})?;
+    let said = process.said();
     match said.lines().rfind(|line| line.contains("the rate was not held")) {
         Some(warning) => eprintln!("{warning}"),
         None => ensure!(status.success(), process.ended().unwrap_or_default()),
@@ -227,7 +228,8 @@ impl Node {
 
     /// Waits until something is so. It gives up if the node ends, or writes nothing for 20 s.
     pub fn until(&self, what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
-        let (mut since, mut seen) = (now(), 0.0);
+        let mut since = now();
+        let mut seen = 0.0;
         while !is_so()? {
             // A process that has ended has no memory.
             self.proc("status", "VmRSS")?;

@@ -82,7 +82,8 @@ impl Broker {
 
     /// Produces at least so many bytes.
     fn produce(&self, bytes: f64, options: &str) -> Result<()> {
-        let (goal, load) = (self.total("record")? + bytes, begin(&self.node, options)?);
+        let goal = self.total("record")? + bytes;
+        let load = begin(&self.node, options)?;
         self.node.until("get its records", || Ok(self.total("record")? >= goal))?;
         Report::stop(load).map(drop)
     }
@@ -128,7 +129,8 @@ impl Broker {
         self.node.process.signal(Signal::SIGCONT);
         pause(0.1)?;
         let words = format!("--cpus 1 --connections 8 --rate {rate} {}", lasting(0.1, seconds));
-        let (before, report) = (self.io()?.0, self.node.load(&format!("produce {words}"))?);
+        let before = self.io()?.0;
+        let report = self.node.load(&format!("produce {words}"))?;
         let read = self.io()?.0 - before;
         Report::stop(keyed)?;
         self.node.process.signal(Signal::SIGSTOP);
@@ -186,13 +188,18 @@ impl Settling {
             broker.produce(broker.journal + 4.0 * broker.segment, LARGE)?;
             catch_up()?;
             broker.idle()?;
-            let (new, again) = (raw(Raw::New)?, raw(Raw::Again)?);
-            let (bytes, copies, io, began) =
-                (broker.total("record")?, copied()?, broker.io()?, now());
+            let new = raw(Raw::New)?;
+            let again = raw(Raw::Again)?;
+            let bytes = broker.total("record")?;
+            let copies = copied()?;
+            let io = broker.io()?;
+            let began = now();
             broker.produce(10.0 * broker.journal, LARGE)?;
-            let (answered, bytes) = (now(), broker.total("record")? - bytes);
+            let answered = now();
+            let bytes = broker.total("record")? - bytes;
             catch_up()?;
-            let (speed, (read, written)) = (bytes / 1e6 / (now() - began), broker.io()?);
+            let speed = bytes / 1e6 / (now() - began);
+            let (read, written) = broker.io()?;
             let copies = copied()? - copies;
             broker.node.topic("delete load")?;
             broker.idle()?;
@@ -222,7 +229,8 @@ impl Settling {
     /// Two brokers get the same load in turn. One keeps all records. The other one's expire in its
     /// journal, so it has no jobs. Slices are short, so that both find the machine in one state.
     fn tail(&self) -> Result<()> {
-        let (mib, mut sides) = (self.journal_mib, Vec::new());
+        let mib = self.journal_mib;
+        let mut sides = Vec::new();
         for (side, folder, retention) in [("without", "other", 4096), ("with", "data", -1)] {
             // Small segments, so that many are settled.
             let mut broker = self.start(folder, mib, 32)?;
@@ -260,7 +268,8 @@ impl Settling {
         }
         for (side, mut broker) in sides {
             broker.node.process.signal(Signal::SIGCONT);
-            let (settled, compacted) = (broker.total("settled")?, broker.total("compacted")?);
+            let settled = broker.total("settled")?;
+            let compacted = broker.total("compacted")?;
             table.column(side, &[("MB settled", settled / 1e6), ("MB compacted", compacted / 1e6)]);
             if side == "with" && compacted == 0.0 {
                 say("Nothing was compacted, so no ratio counts. The journal may be too small.")?;
@@ -283,7 +292,8 @@ impl Settling {
         Report::stop(load)?;
         // The sizes of topics may be a second old.
         pause(1.5)?;
-        let (dense, kept) = (space("data", "dense-"), broker.of_topic("settled_bytes", "load")?);
+        let dense = space("data", "dense-");
+        let kept = broker.of_topic("settled_bytes", "load")?;
         table.row("bytes of dense files", &[dense]);
         table.row("bytes of their batches", &[kept]);
         table.row("dense files, to their batches", &[dense / kept]);
@@ -301,7 +311,8 @@ impl Settling {
         broker.idle()?;
         let kcat = format!("kcat {} -C -t load -e -q", broker.node.to.replace("--bootstrap", "-b"));
         for round in 1..=self.rounds {
-            let (before, partition) = (broker.io()?.0, round * 9999 / self.rounds);
+            let before = broker.io()?.0;
+            let partition = round * 9999 / self.rounds;
             let records =
                 run(&format!("{kcat} -p {partition} -o beginning -f \\n"))?.lines().count();
             let bytes = records as f64 * each;
@@ -316,8 +327,8 @@ impl Settling {
     /// keys of the second row don't fit in the memory of compaction.
     fn compaction(&self, segment: u64) -> Result<()> {
         let columns = "MB|MB left|MB in rounds|MB/s|MB a CPU second|MiB more memory";
-        let (mut table, records) =
-            (Table::new(&format!("compaction|{columns}")), self.journal_mib * 16000);
+        let mut table = Table::new(&format!("compaction|{columns}"));
+        let records = self.journal_mib * 16000;
         for keys in [records / 4, records] {
             let mut broker = self.start("data", segment, segment)?;
             broker.node.topic("create keyed")?;
@@ -343,25 +354,28 @@ impl Settling {
             let node = &broker.node;
             // This resets the peak.
             fs::write(format!("/proc/{}/clear_refs", node.process.pid()), "5")?;
-            let (memory, cpu) = (node.proc("status", "VmRSS")?, node.process.cpu_seconds());
+            let memory = node.proc("status", "VmRSS")?;
+            let cpu = node.process.cpu_seconds();
             let before = broker.io()?.0;
             node.topic(
                 "alter keyed --config cleanup.policy=compact --config min.cleanable.dirty.ratio=0",
             )?;
             // The wait until the work is planned doesn't count.
             node.until("begin to compact", || Ok(broker.io()?.0 > before + MIB))?;
-            let (began, mut ended, mut compacted) = (now() - 0.1, 0.0, 0.0);
+            let began = now() - 0.1;
+            let mut ended = 0.0;
+            let mut compacted = 0.0;
             // The dirty ratio may be a second old, so the end is when the last round was counted.
             node.until("compact", || {
-                let (dirty, total) =
-                    (broker.of_topic("dirty_ratio", "keyed")?, broker.total("compacted")?);
+                let dirty = broker.of_topic("dirty_ratio", "keyed")?;
+                let total = broker.total("compacted")?;
                 if total > compacted {
                     (compacted, ended) = (total, now());
                 }
                 Ok(dirty == 0.0 && compacted > 0.0)
             })?;
-            let (left, cpu) =
-                (broker.of_topic("bytes", "keyed")?, node.process.cpu_seconds() - cpu);
+            let left = broker.of_topic("bytes", "keyed")?;
+            let cpu = node.process.cpu_seconds() - cpu;
             let more = (node.proc("status", "VmHWM")? - memory) / 1024.0;
             let figures = [mb, left / 1e6, compacted / 1e6, mb / (ended - began), mb / cpu, more];
             table.row(&format!("{records} records, {keys} keys"), &figures);
@@ -382,8 +396,8 @@ impl Settling {
         }
         broker.catch_up()?;
         broker.node.stop(Signal::SIGTERM)?;
-        let (dense, blocks) =
-            (space("data", "dense-"), blocks().context("can't read a dense file")?);
+        let dense = space("data", "dense-");
+        let blocks = blocks().context("can't read a dense file")?;
         // The same directory without its dense files shows what they add. The probe of the disk
         // would drown that.
         broker.node.line += " --journal-sync dsync";

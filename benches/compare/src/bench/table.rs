@@ -85,7 +85,8 @@ fn spread(mut figures: Vec<f64>, cut: usize) -> String {
 /// median with a confidence of 90 %.
 fn outliers(count: usize) -> usize {
     // Logarithms, because the chance of a single outcome is too small for a float.
-    let (mut ln_chance, mut sum) = (count as f64 * 0.5_f64.ln(), 0.0);
+    let mut ln_chance = count as f64 * 0.5_f64.ln();
+    let mut sum = 0.0;
     let is_unlikely = |&below: &usize| {
         sum += ln_chance.exp();
         ln_chance += ((count - below) as f64 / (below + 1) as f64).ln();

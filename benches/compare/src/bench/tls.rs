@@ -97,21 +97,24 @@ fn in_pairs<const N: usize>(
 
 /// Notes a rate, and the generator's own part in it.
 fn note_rate(table: &mut Table, side: &str, row: &str, report: &Report, field: &str) -> Result<()> {
-    let (own, cpu) = (format!("{row}: generator's CPU in %"), report.get("generator_cpu")?);
+    let own = format!("{row}: generator's CPU in %");
+    let cpu = report.get("generator_cpu")?;
     table.column(side, &[(row, report.get(field)?), (&own, cpu * 100.0)]);
     Ok(())
 }
 
 /// Notes a p99, and the generator's own part in it.
 fn note_p99(table: &mut Table, side: &str, row: &str, report: &Report) -> Result<()> {
-    let (own, lag) = (format!("{row}: generator's delay"), report.get("generator_lag/p99_ns")?);
+    let own = format!("{row}: generator's delay");
+    let lag = report.get("generator_lag/p99_ns")?;
     table.column(side, &[(row, report.get("latency/produce/p99_ns")? / 1e3), (&own, lag / 1e3)]);
     Ok(())
 }
 
 impl Bench {
     fn start(&self, options: &str) -> Result<Node> {
-        let (plain, tls) = (self.ports[0], self.ports[1]);
+        let plain = self.ports[0];
+        let tls = self.ports[1];
         let listeners = format!("PLAINTEXT://127.0.0.1:{plain},SSL://127.0.0.1:{tls}");
         let node =
             Node::fresh("data", &format!("{SERVE} {CERTIFIED} --listeners {listeners} {options}"))?;
@@ -142,7 +145,8 @@ impl Bench {
     }
 
     fn produce(&self) -> Result<()> {
-        let (_node, mut table) = (self.start("")?, Table::new("requests/s|plain|tls|tls to plain"));
+        let _node = self.start("")?;
+        let mut table = Table::new("requests/s|plain|tls|tls to plain");
         for shape in SHAPES {
             in_pairs(self.seconds, SIDES, |side| {
                 note_rate(&mut table, side, shape.0, &self.full_load(side, shape)?, RATE)
@@ -159,7 +163,8 @@ impl Bench {
         let ratios = "tls to plain|tls to plain at TLS's load";
         let mut table = Table::new(&format!("p99 in us at half load|{}|{ratios}", sides.join("|")));
         for shape @ (name, options, _) in SHAPES.into_iter().take(2) {
-            let (full, mut slices) = (format!("{name}: full load in requests/s"), 0);
+            let full = format!("{name}: full load in requests/s");
+            let mut slices = 0;
             let find_full = |table: &mut Table| {
                 in_pairs(0.0, SIDES, |side| {
                     self.full_load(side, shape)?
@@ -200,7 +205,8 @@ impl Bench {
     }
 
     fn handshakes(&self) -> Result<()> {
-        let (node, mut crowds) = (self.start("")?, Vec::new());
+        let node = self.start("")?;
+        let mut crowds = Vec::new();
         let mut table = Table::new("full handshakes|a second|us of the broker's CPU each");
         for exchange in EXCHANGES {
             let words = format!("handshakes --key-exchange {exchange}");

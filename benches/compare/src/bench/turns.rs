@@ -68,7 +68,8 @@ impl Watch<'_> {
     }
 
     fn partitions(&mut self, policy: &str) -> Result<()> {
-        let (node, topic) = (self.node, format!("load --partitions {PARTITIONS}"));
+        let node = self.node;
+        let topic = format!("load --partitions {PARTITIONS}");
         self.after(
             "created",
             &format!("topic create {topic} --config cleanup.policy={policy}"),
@@ -110,7 +111,8 @@ impl Watch<'_> {
 
     /// A producer of another topic causes a checkpoint every few seconds.
     fn beside_a_producer(&mut self) -> Result<()> {
-        let (node, seconds) = (self.node, lasting(0.0, CHECK_SECONDS));
+        let node = self.node;
+        let seconds = lasting(0.0, CHECK_SECONDS);
         let load =
             format!("produce --cpus 1 --topic flow --rate 300 --record-bytes 65536 {seconds}");
         self.during("under load", || node.load(&load)).map(drop)
@@ -136,7 +138,9 @@ impl Watch<'_> {
         let (is_working, has_ended) = std::sync::mpsc::channel::<()>();
         std::thread::scope(|scope| {
             let bystander = scope.spawn(move || -> Result<u64> {
-                let (mut last, mut most, mut length) = (cpu_ns()?, 0, [0; 4]);
+                let mut last = cpu_ns()?;
+                let mut most = 0;
+                let mut length = [0; 4];
                 while has_ended.recv_timeout(Duration::from_millis(1)).is_err() {
                     socket.write_all(&REQUEST)?;
                     socket.read_exact(&mut length)?;

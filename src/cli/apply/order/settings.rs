@@ -36,7 +36,8 @@ pub fn between(
     after: &AllSettings,
     started: &DeclaredSettings,
 ) -> Vec<Alteration> {
-    let (old, new) = (&before.cluster, &after.cluster);
+    let old = &before.cluster;
+    let new = &after.cluster;
     let rank = |cluster, key: &str| retention_rank(key, in_effect(cluster, started, key));
     let keeps_more = |key: &str| rank(new, key) > rank(old, key);
     let keeping_more = mixed(old, new, keeps_more);

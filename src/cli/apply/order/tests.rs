@@ -99,8 +99,8 @@ fn any_rights() -> impl Strategy<Value = Rights> {
         operation,
         permission,
     });
-    let (acls, users) =
-        (prop::collection::btree_set(acl, 0..6), prop::collection::btree_set("[ab]", 0..3));
+    let acls = prop::collection::btree_set(acl, 0..6);
+    let users = prop::collection::btree_set("[ab]", 0..3);
     (prop::bool::weighted(0.8), any::<bool>(), acls, users)
         .prop_map(|(is_on, is_open, acls, users)| Rights { is_on, is_open, acls, users })
 }

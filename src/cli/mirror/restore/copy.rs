@@ -145,7 +145,8 @@ fn settled(
     let mut ends = AllEnds::new();
     for (key, found) in offsets(source, &topics) {
         let found = found.map_err(anyhow::Error::msg).context("can't read the backup")?;
-        let (source_start, source_end) = (found.earliest, found.latest);
+        let source_start = found.earliest;
+        let source_end = found.latest;
         ends.insert(key, PairEnds { source_start, start: 0, end: 0, source_end });
     }
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len().max(1)).sum();
@@ -263,7 +264,9 @@ fn copy_records(
     args: &RestoreArgs,
     check_node: &mut dyn FnMut() -> Result<()>,
 ) -> Result<AllEnds> {
-    let (mut line, mut watch, mut last_failure) = (ProgressLine::new(), StallWatch::new(), None);
+    let mut line = ProgressLine::new();
+    let mut watch = StallWatch::new();
+    let mut last_failure = None;
     loop {
         check_node()?;
         let began = Instant::now();
@@ -315,7 +318,8 @@ fn whole_ends(pair: &mut ClusterPair, names: &[String]) -> Result<AllEnds> {
 /// Gives the backup's groups their offsets and queues in these partitions. Their offsets in other
 /// topics stay as they are.
 fn copy_groups(pair: &mut ClusterPair, ends: &AllEnds, args: &RestoreArgs) -> Result<()> {
-    let (sides, bounds) = (Sides::read(pair, &|id| args.has_group(id))?, bounds(ends));
+    let sides = Sides::read(pair, &|id| args.has_group(id))?;
+    let bounds = bounds(ends);
     let notes = groups::copy_settings(pair, &sides, &bounds, Wins::Target)?;
     for (id, is_whole) in sides.copy(&mut pair.target, &bounds, true)? {
         let shown = printable(id);

@@ -16,8 +16,8 @@ const NOW: i64 = 1_000_000;
 /// is computed.
 fn batch_with(offset: i64, id: i64, codec: u8, change: impl Fn(&mut Vec<u8>)) -> Vec<u8> {
     let record = NewRecord { key: Some(b"k"), value: Some(&[7; 99]), timestamp_delta_ms: 0 };
-    let (records, producer) =
-        ([(record, &[][..]); 3], BatchProducer { id, epoch: 1, base_sequence: 0 });
+    let records = [(record, &[][..]); 3];
+    let producer = BatchProducer { id, epoch: 1, base_sequence: 0 };
     let mut batch = build_full_batch(records.into_iter(), 500, producer, codec).unwrap();
     set_base_offset_and_epoch(&mut batch, offset, 40);
     batch[22] |= 0x10;
@@ -46,7 +46,8 @@ fn take(cursor: &mut CopyCursor, log: &[Vec<u8>]) -> Result<Vec<i64>, String> {
     let data = PartitionData::default().with_high_watermark(100).with_last_stable_offset(100);
     let data = data.with_aborted_transactions(Some(vec![aborted]));
     let fetched = Fetched::new(data.with_records(Some(log.concat().into())), cursor.next, true);
-    let (end, mut offsets) = (cursor.end, Vec::new());
+    let end = cursor.end;
+    let mut offsets = Vec::new();
     if let Some(copied_range) = cursor.take(&fetched, NOW).map_err(|why| why.to_string())? {
         assert_eq!(check(&copied_range), Ok(()));
         let (from, all) = split(&copied_range).unwrap();
@@ -100,7 +101,8 @@ fn a_bad_batch_stops_the_copy_at_its_own_offset() {
         (batch_with(3, 1, 0, |bytes| bytes.resize(17 << 20, 0)), "at offset 3 has 17825792 bytes"),
         (batch(2, 1), "other records than the copy before offset 3"),
     ] {
-        let (mut cursor, log) = (at(0, 0), [batch(0, 1), bad, batch(6, 1)]);
+        let mut cursor = at(0, 0);
+        let log = [batch(0, 1), bad, batch(6, 1)];
         assert_eq!(take(&mut cursor, &log), Ok(vec![0, 1, 2]));
         assert!(take(&mut cursor, &log[1..]).unwrap_err().contains(words), "{words}");
     }

@@ -178,7 +178,8 @@ impl<'a> Resender<'a> {
         earliest: i64,
     ) -> Result<ResentLetters> {
         self.retry_timeout.retry(|| {
-            let (mut at, (topic, partition)) = (at.clone(), &at.key);
+            let (topic, partition) = &at.key;
+            let mut at = at.clone();
             let read = match bookmark.take() {
                 Some(read) => read,
                 None => {
@@ -201,7 +202,8 @@ impl<'a> Resender<'a> {
         ends: Ends,
         limit: i64,
     ) -> Result<()> {
-        let ((letters, partition), end) = (&at.key, limit.min(ends.latest));
+        let (letters, partition) = &at.key;
+        let end = limit.min(ends.latest);
         let lost = (ends.earliest - progress.from).max(0) as usize;
         if lost > 0 {
             self.outcome.gone += lost;
@@ -231,7 +233,8 @@ impl<'a> Resender<'a> {
     /// Sends the letter at an offset, and notes that, so that no run sends it once more.
     fn resend_one(&mut self, at: &Led, mut progress: ResentLetters, offset: i64) -> Result<()> {
         const CANT: &str = "can't note that the letter is sent";
-        let (was_sent, before) = (progress.is_sent(offset), self.outcome.sent);
+        let was_sent = progress.is_sent(offset);
+        let before = self.outcome.sent;
         if was_sent && !self.is_forced {
             return Ok(());
         } else if !self.is_forced {
@@ -328,7 +331,8 @@ impl<'a> Resender<'a> {
                 printable(topic)
             );
             self.outcome.gone += letters.len();
-            let (topic, letters) = (printable(topic), count_letters(letters.len()));
+            let topic = printable(topic);
+            let letters = count_letters(letters.len());
             (self.complain)(&format!("topic {topic} is gone, so {letters} can't be sent back"));
             return Ok(());
         };

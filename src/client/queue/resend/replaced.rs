@@ -40,7 +40,8 @@ impl Resender<'_> {
             let read = self.read_values(topic, *partition)?;
             self.current.partitions.insert(place.clone(), read);
         }
-        let (hasher, read) = (&self.current.hasher, &self.current.partitions[&place]);
+        let hasher = &self.current.hasher;
+        let read = &self.current.partitions[&place];
         Ok(match read.values.get(&hasher.hash_one(job.key.as_deref())) {
             Some(value) => *value != hasher.hash_one(job.value.as_deref()),
             // Compaction has removed the key and its tombstone, unless retention took the job.
@@ -64,7 +65,8 @@ impl Resender<'_> {
     fn read_values(&mut self, topic: &str, partition: i32) -> Result<ReplacedPartition> {
         let start = self.offset_at(topic, partition, EARLIEST)?;
         let end = self.offset_at(topic, partition, LATEST)?;
-        let (mut next, mut values) = (start, HashMap::new());
+        let mut next = start;
+        let mut values = HashMap::new();
         while next < end {
             self.retry_timeout.check_stop()?;
             ensure!(

@@ -293,7 +293,8 @@ impl ClassicGroup {
         }
         let joining = usize::from(member.joining.is_some());
         self.joining = if add { self.joining + joining } else { self.joining - joining };
-        let (said, assigned) = (member.said_bytes(id), member.assignment.len());
+        let said = member.said_bytes(id);
+        let assigned = member.assignment.len();
         self.said_bytes = if add { self.said_bytes + said } else { self.said_bytes - said };
         self.assignment_bytes =
             if add { self.assignment_bytes + assigned } else { self.assignment_bytes - assigned };

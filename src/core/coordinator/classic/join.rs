@@ -18,7 +18,8 @@ impl Classic<'_> {
     /// Handles JoinGroup. The answer comes when the rebalance is complete, or at once if the
     /// request is refused or needs no rebalance.
     pub fn join(&mut self, context: ClassicContext<'_>, join: Join) {
-        let (caller, member_id) = (join.caller, join.member_id.clone());
+        let caller = join.caller;
+        let member_id = join.member_id.clone();
         if let Err(fault) = self.try_join(context, join) {
             let refused = Joined::refused(fault, member_id);
             self.answer(Some(caller), || ClassicAnswer::Join(refused));
@@ -73,7 +74,8 @@ impl Classic<'_> {
         if !group.accepts(&join.protocol_type, &join.protocols) {
             return Err(ClassicRefusal::InconsistentProtocol);
         }
-        let (before, says) = (group.said_bytes_of(join.replaces(group)), join.said_bytes());
+        let before = group.said_bytes_of(join.replaces(group));
+        let says = join.said_bytes();
         let is_new = group.member(join.replaces(group)).is_none();
         let is_held = !is_new && says <= before;
         if group.said_bytes() - before + says > CONSUMER_GROUP_BYTES_MAX
@@ -213,7 +215,8 @@ impl Classic<'_> {
         let fenced = Joined::refused(ClassicRefusal::FencedInstance, old_id.to_owned());
         self.answer(joining, || ClassicAnswer::Join(fenced));
         self.answer(syncing, || ClassicAnswer::Sync(Err(ClassicRefusal::FencedInstance)));
-        let (caller, skips) = (join.caller, join.skips_assignment);
+        let caller = join.caller;
+        let skips = join.skips_assignment;
         let until = context.now.time + join.session_timeout;
         self.renew(id, &new_id, join);
         let group = self.at(id);

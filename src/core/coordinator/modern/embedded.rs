@@ -84,7 +84,8 @@ pub struct KnownPartitions {
 
 /// Looks up partitions by the names of their topics.
 pub fn known(named: &[(&str, Vec<i32>)], topics: &dyn Topics) -> KnownPartitions {
-    let (mut there, mut lacks_some) = (Vec::new(), false);
+    let mut there = Vec::new();
+    let mut lacks_some = false;
     for (name, numbers) in named {
         let topic = topics.topic(name);
         for &partition in numbers {

@@ -258,7 +258,8 @@ fn check_join(request: &Heartbeat<'_>) -> Result<(), GroupError> {
 /// Checks a member's epoch. It may be one behind, since the answer with the new epoch may have been
 /// lost. A member may also join again at any time, and then states that it owns nothing.
 fn check_epoch(current: &Current, request: &Heartbeat<'_>) -> Result<(), GroupError> {
-    let (found, epoch) = (request.member_epoch, current.epoch);
+    let found = request.member_epoch;
+    let epoch = current.epoch;
     if found == epoch || found == JOIN_EPOCH {
         return Ok(());
     }

@@ -117,7 +117,8 @@ fn drop_unicode_flags(tree: &mut Ast) {
 
 /// Escapes the text between `\Q` and `\E`.
 fn unquoted(text: &str) -> String {
-    let (mut out, mut rest) = (String::new(), text);
+    let mut out = String::new();
+    let mut rest = text;
     while let Some(at) = rest.find('\\') {
         let (before, from) = rest.split_at(at);
         out.push_str(before);

@@ -73,6 +73,7 @@ fn step(
         MemberState::Stable
     };
     let (epoch, previous_epoch) = current.at_epoch(goal.epoch);
-    let (assigned, pending) = (kept.plus(&free), PartitionSet::EMPTY);
+    let assigned = kept.plus(&free);
+    let pending = PartitionSet::EMPTY;
     Current { epoch, previous_epoch, state, assigned, pending }
 }

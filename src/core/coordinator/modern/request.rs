@@ -92,7 +92,8 @@ pub struct Heartbeat<'a> {
 impl Heartbeat<'_> {
     /// The member's subscription, if the request states one.
     pub fn subscription(&self) -> Option<Subscription> {
-        let (names, regex) = (&self.subscribed_topic_names, self.subscribed_topic_regex);
+        let names = &self.subscribed_topic_names;
+        let regex = self.subscribed_topic_regex;
         let says_so = names.is_some() || regex.is_some();
         says_so.then(|| Subscription::new(names.iter().flatten().copied(), regex))
     }

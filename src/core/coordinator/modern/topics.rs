@@ -114,7 +114,8 @@ impl Resolution {
             return self.hash(state, topics);
         }
         let all_again = self.regexes_seen != version && self.may_match_again(now);
-        let (mut regexes, mut work) = (BTreeMap::new(), 0);
+        let mut regexes = BTreeMap::new();
+        let mut work = 0;
         for regex in state.subscriptions().filter_map(|subscription| subscription.regex.as_ref()) {
             if regexes.contains_key(regex) {
                 continue;

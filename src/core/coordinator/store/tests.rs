@@ -20,7 +20,8 @@ fn offsets(key: u32, offset: i64) -> Vec<(FirstKey, CommittedOffset)> {
 }
 
 fn staged(group: &str, producer_id: i64, key: u32, offset: i64) -> GroupRecord {
-    let (group, offsets) = (group.to_owned(), offsets(key, offset));
+    let group = group.to_owned();
+    let offsets = offsets(key, offset);
     GroupRecord::OffsetsStaged { group, producer_id, number: 9, offsets }
 }
 
@@ -44,7 +45,8 @@ type History = BTreeMap<(&'static str, u32), Vec<Sent>>;
 fn compare(store: &GroupStore, history: &History) {
     let mut format = PLAIN;
     for ((id, key), sent) in history {
-        let (group, key) = (store.group(id).cloned().unwrap_or_default(), FirstKey(*key));
+        let group = store.group(id).cloned().unwrap_or_default();
+        let key = FirstKey(*key);
         let last_valid =
             sent.iter().rfind(|sent| sent.producer.is_none()).and_then(|sent| sent.offset);
         assert_eq!(group.offsets.get(&key).map(|committed| committed.offset), last_valid);
@@ -110,11 +112,15 @@ fn a_deletion_of_the_group_that_was_under_way_leaves_a_transaction_whole() {
 
 #[test]
 fn bytes_stay_what_they_are() {
-    let (mut store, mut record) = (GroupStore::default(), Vec::new());
+    let mut store = GroupStore::default();
+    let mut record = Vec::new();
     staged("g", 7, 2, 0).encode(&mut record);
     store.apply(staged("g", 7, 2, 0));
-    let (one, key, offset) = (&[1, 0, 0, 0][..], &[2, 0, 0, 0][..], &[0; 25][..]);
-    let (producer, number) = (&7i64.to_le_bytes()[..], &9u64.to_le_bytes()[..]);
+    let one = &[1, 0, 0, 0][..];
+    let key = &[2, 0, 0, 0][..];
+    let offset = &[0; 25][..];
+    let producer = &7i64.to_le_bytes()[..];
+    let number = &9u64.to_le_bytes()[..];
     let head = &[56, 0, 0, 0, 1, 7][..];
     assert_eq!(record, [head, one, b"g", producer, number, one, key, offset].concat());
     let expected = [&[2][..], one, one, b"g", &[0; 5], one, key, one, producer, offset];

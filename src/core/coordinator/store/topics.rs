@@ -63,7 +63,8 @@ pub(super) fn decode(reader: &mut Reader<'_>) -> Result<ReadTopics, DecodeError>
     let disorder = || Err(DecodeError::OutOfOrder("topics of a consumer group"));
     let mut topics = ReadTopics::new();
     for _ in 0..reader.u32()? {
-        let (key, partitions) = (FirstKey(reader.u32()?), reader.i32()?);
+        let key = FirstKey(reader.u32()?);
+        let partitions = reader.i32()?;
         let mut dropped = BTreeSet::new();
         for _ in 0..reader.u32()? {
             let partition = reader.i32()?;

@@ -36,7 +36,8 @@ impl Check {
         files: &mut JobFiles,
         storage: &mut dyn Storage,
     ) -> TaskProgress {
-        let (group, file) = (files.group, self.file);
+        let group = files.group;
+        let file = self.file;
         if let Some(progress) = files.prepare(storage, self.blocks.as_slice().iter().copied()) {
             return progress;
         }

@@ -34,7 +34,8 @@ impl BatchRange {
     /// Makes a notice for another node, in place of records: the partition's `offsets` are in the
     /// bucket, as are all earlier ones that still exist.
     pub fn packed(key: PartitionKey, offsets: Range<Offset>) -> BatchRange {
-        let (purged, dropped) = (Offset(i64::MAX), Offset(0));
+        let purged = Offset(i64::MAX);
+        let dropped = Offset(0);
         BatchRange { key, offsets, max_timestamp: i64::MAX, purged, dropped, batches: Bytes::new() }
     }
 

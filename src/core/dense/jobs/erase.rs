@@ -62,7 +62,8 @@ impl Erase {
         if left.extents.is_empty() {
             return storage.erase(group, left.segment, file, &[HEADER]);
         }
-        let (mut first, mut cost) = (left.extents.len(), 0);
+        let mut first = left.extents.len();
+        let mut cost = 0;
         while first > 0 && cost < STEP_BYTES as u64 {
             first -= 1;
             cost += cost_of(&left.extents[first]);

@@ -129,7 +129,8 @@ impl Keep {
             return Ok(self.divide());
         };
         job_files.finish(storage, Vec::new())?;
-        let (group, Stretch { until, segment_bytes, .. }) = (job_files.group, self.stretch);
+        let group = job_files.group;
+        let Stretch { until, segment_bytes, .. } = self.stretch;
         if !directory.blocks.is_empty() {
             end.resize(align_up(end.len()), 0);
             directory.cluster_tag = job_files.cluster_tag;
@@ -152,7 +153,8 @@ impl Keep {
     /// Decides which runs stay in the segment, and which are copied to a file of their own.
     fn divide(&mut self) -> TaskProgress {
         let Stretch { segment_bytes, memory_bytes, .. } = self.stretch;
-        let (mut runs, compacted) = (std::mem::take(&mut self.runs), &self.compacted);
+        let mut runs = std::mem::take(&mut self.runs);
+        let compacted = &self.compacted;
         runs.sort_unstable_by_key(|run| run.at);
         let has_deadline =
             compacted.partitions.values().any(|erasure| *erasure == Erasure::ByDeadline);
@@ -243,7 +245,8 @@ impl Keep {
         else {
             return Ok(TaskProgress::Done(Done::Unkept(None)));
         };
-        let (position, end) = (entry.header.position, entry.end());
+        let position = entry.header.position;
+        let end = entry.end();
         if position < until {
             self.runs.extend(Run::all_of(&entry, position.0 % segment_bytes).map(|(run, _)| run));
         } else if is_proven {
@@ -264,11 +267,13 @@ impl Keep {
             let found = self.settlers.binary_search_by_key(&run.key, |settler| settler.key);
             found.is_ok_and(|at| self.settlers[at].passes(position, run))
         });
-        let (mut lists, mut blocks) = (Vec::new(), Vec::new());
+        let mut lists = Vec::new();
+        let mut blocks = Vec::new();
         let stretches =
             runs.chunk_by(|run, next| run.key == next.key && run.offsets.end == next.offsets.start);
         for runs in stretches.flat_map(split_evenly) {
-            let (key, start) = (runs[0].key, lists.len());
+            let key = runs[0].key;
+            let start = lists.len();
             let block = Block {
                 first: runs[0].offsets.start,
                 next: runs[runs.len() - 1].offsets.end,
@@ -291,7 +296,8 @@ impl Keep {
 fn split_evenly(mut runs: &[Run]) -> impl Iterator<Item = &[Run]> {
     let mut left: usize = runs.iter().map(|run| run.bytes as usize).sum();
     std::iter::from_fn(move || {
-        let (mut bytes, mut count) = (runs.first()?.bytes as usize, 1);
+        let mut bytes = runs.first()?.bytes as usize;
+        let mut count = 1;
         let wanted = left / left.div_ceil(DENSE_BLOCK_BYTES).max(1);
         while let Some(more) = runs.get(count).map(|run| bytes + run.bytes as usize)
             && bytes < wanted

@@ -235,7 +235,8 @@ impl DenseJob {
     }
 
     fn work(&mut self, storage: &mut dyn Storage, now: Wallclock) -> Option<Report> {
-        let (job_files, mut bytes) = (&mut self.job_files, 0);
+        let job_files = &mut self.job_files;
+        let mut bytes = 0;
         let outcome = loop {
             storage.give_way();
             let progress = match &mut self.task {

@@ -29,7 +29,8 @@ impl Outcomes {
 
     /// Whether a batch has records of an aborted transaction.
     pub(super) fn is_aborted(&self, batch: &BatchHeader) -> bool {
-        let (producer_id, offset) = (batch.producer_id, batch.base_offset);
+        let producer_id = batch.producer_id;
+        let offset = batch.base_offset;
         let has_ended =
             |aborted: &Aborted| (aborted.producer_id, aborted.marker.0) <= (producer_id, offset);
         let next = self.aborted.get(self.aborted.partition_point(has_ended));

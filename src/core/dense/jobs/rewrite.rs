@@ -207,7 +207,8 @@ impl Rewrite {
         let source = &mut self.sources[self.source];
         let round = source.round.as_mut().expect("only a round needs keys");
         let cleaned = source.cleaned.get_or_insert_default();
-        let (block, dirty) = (source.blocks[self.mapped], cleaned.until());
+        let block = source.blocks[self.mapped];
+        let dirty = cleaned.until();
         if self.mapped == 0 {
             cleaned.tombstone = None;
             source.outcomes.begin();
@@ -244,7 +245,8 @@ impl Rewrite {
         storage: &mut dyn Storage,
         now: Wallclock,
     ) -> Result<TaskProgress, Stop> {
-        let (mut states, mut is_round) = (Vec::new(), false);
+        let mut states = Vec::new();
+        let mut is_round = false;
         let until = self.source + usize::from(self.copied > 0);
         for (nth, source) in self.sources.iter().enumerate().take(until).skip(self.first_source) {
             let Some(mut cleaned) = source.cleaned.clone() else { continue };
@@ -298,7 +300,8 @@ impl RewrittenBlocks {
         let cleaned = self.cleaned.get_or_insert_default();
         for (range, header) in record_batch::batches(batches) {
             storage.give_way();
-            let (batch, offset) = (&batches[range], Offset(header.base_offset));
+            let batch = &batches[range];
+            let offset = Offset(header.base_offset);
             if offset >= round.until {
                 kept.extend_from_slice(batch);
             } else if header.is_control() {
@@ -306,7 +309,8 @@ impl RewrittenBlocks {
                     kept.extend_from_slice(batch);
                 }
             } else if !self.outcomes.is_aborted(&header) {
-                let (start, mut keeps_all) = (kept.len(), true);
+                let start = kept.len();
+                let mut keeps_all = true;
                 compact::retain(batch, scratch, kept, |record| {
                     let keeps = round.keeps(&record, keys, cleaned);
                     keeps_all &= keeps;

@@ -202,7 +202,8 @@ impl Settle {
 
     /// Handles the next journal entry. Returns whether the job should read another one.
     fn visit(&mut self, visited: &Visited<'_>) -> bool {
-        let (position, end) = (visited.entry.header.position, visited.entry.end());
+        let position = visited.entry.header.position;
+        let end = visited.entry.end();
         if let Some(damage) = self.hole.take_if(|_| self.looks_behind_damage) {
             self.look_behind(damage);
         } else if let Some(damage) = self.hole.take() {
@@ -284,7 +285,8 @@ impl Settle {
             if settler.passes(entry.header.position, &run) {
                 let start = self.data.len() as u32;
                 self.data.extend_from_slice(batches);
-                let (class, data) = (settler.class, start..self.data.len() as u32);
+                let class = settler.class;
+                let data = start..self.data.len() as u32;
                 let Run { key, offsets, timestamp, .. } = run;
                 self.runs.push(Gathered { class, key, offsets, data, timestamp });
             }

@@ -136,7 +136,8 @@ mod tests {
     fn deleted_records_in_a_removed_segment_do_not_count_towards_a_partitions_size() {
         let mut partition = Partition::new(KEY);
         for offset in 0..10 {
-            let (base_offset, last_offset) = (Offset(offset), Offset(offset));
+            let base_offset = Offset(offset);
+            let last_offset = Offset(offset);
             let entry = entry_of(offset);
             let run =
                 RunPlace { base_offset, last_offset, entry, at: 0, bytes: BYTES, max_timestamp: 0 };

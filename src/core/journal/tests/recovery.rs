@@ -227,7 +227,8 @@ fn what_a_cut_left_behind_does_not_come_back() {
 fn what_was_truncated_at_a_segments_end_does_not_come_back() {
     let mut rig = JournalRig::new();
     rig.fill_segment_but(2);
-    let (end, crc) = (rig.journal.append_position(), rig.journal.last_crc);
+    let end = rig.journal.append_position();
+    let crc = rig.journal.last_crc;
     let last = rig.index;
     // This entry has a later term than the one that will replace it.
     rig.term = Term(3);
@@ -331,7 +332,8 @@ fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
         rig.index = 10;
         rig.append_flushed(500)
     };
-    let (here, there) = (run(&mut ours), run(&mut theirs));
+    let here = run(&mut ours);
+    let there = run(&mut theirs);
     assert_eq!(here, there);
     let entry =
         |rig: &JournalRig| rig.journal.recent(here).expect("it is new").buffer.bytes().to_vec();

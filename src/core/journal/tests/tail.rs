@@ -43,7 +43,8 @@ fn any_flipped_bit_is_damage_also_in_a_reused_segment() {
         let (mut rig, last) = written_over(old, 1000);
         assert_eq!(sign(&mut rig.disk), None);
         for bit in (0..120 * 8).chain((120 * 8..1120 * 8).step_by(37)) {
-            let (byte, mask) = (Position(last.0 + bit / 8), 1 << (bit % 8));
+            let byte = Position(last.0 + bit / 8);
+            let mask = 1 << (bit % 8);
             rig.flip(byte, mask);
             assert!(sign(&mut rig.disk).is_some(), "bit {bit} over {old}");
             rig.flip(byte, mask);

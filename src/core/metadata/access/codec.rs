@@ -106,7 +106,8 @@ impl Access {
         };
         settings.encode(out);
         for (name, credentials) in &self.users {
-            let (name, set) = (name.clone(), credentials.values().cloned().collect());
+            let name = name.clone();
+            let set = credentials.values().cloned().collect();
             AccessChange::User(UserChange { name, set, ..UserChange::default() }).encode(out);
         }
         for (entity, rates) in &self.quotas {

@@ -83,8 +83,10 @@ fn the_first_level_takes_none_of_it() {
 
 #[test]
 fn the_most_exact_quota_counts() {
-    let (user, id) = (&EntityPart::Is("u".into()), &EntityPart::Is("c".into()));
-    let (default, absent) = (&EntityPart::Default, &EntityPart::Absent);
+    let user = &EntityPart::Is("u".into());
+    let id = &EntityPart::Is("c".into());
+    let default = &EntityPart::Default;
+    let absent = &EntityPart::Absent;
     let rising = [
         (absent, default),
         (absent, id),

@@ -19,7 +19,8 @@ fn changes(settings: &[(&str, &str)]) -> Vec<(String, ConfigChange)> {
 }
 
 fn alter(catalog: &mut Catalog, id: &str, settings: &[(&str, &str)]) -> Result<(), CatalogError> {
-    let (id, changes) = (id.to_owned(), changes(settings));
+    let id = id.to_owned();
+    let changes = changes(settings);
     catalog.apply(&Command::AlterGroupConfig { id, changes, replace_all: false }).map(drop)
 }
 

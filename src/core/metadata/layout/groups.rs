@@ -96,7 +96,8 @@ impl Layout {
             return groups;
         }
         let mut chosen = groups.split_off(formed);
-        let (mut led, mut held) = (GroupTally::default(), GroupTally::default());
+        let mut led = GroupTally::default();
+        let mut held = GroupTally::default();
         let shards = |group: RaftGroupId| {
             let at = move |id: &NodeId| (*id, shard_of_group(group, self.shards_of(*id)));
             self.holders(group).iter().map(at)
@@ -106,7 +107,8 @@ impl Layout {
                 let group = groups[*nth];
                 let leader = shards(group).next();
                 let (leads, node_leads) = leader.map_or((0, 0), |shard| led.of(shard));
-                let (mut nodes_hold, mut shards_hold) = (0, 0);
+                let mut nodes_hold = 0;
+                let mut shards_hold = 0;
                 for shard in shards(group) {
                     let (of_shard, of_node) = held.of(shard);
                     shards_hold += of_shard;
@@ -180,12 +182,14 @@ impl Layout {
     ) -> Result<Layout, String> {
         self.check_more(count, copies)?;
         let mut next = self.next();
-        let (mut led, mut held) = (GroupTally::default(), GroupTally::default());
+        let mut led = GroupTally::default();
+        let mut held = GroupTally::default();
         let mut nodes: Vec<_> = self.staying().map(|id| (id, self.shards_of(id))).collect();
         for group in (self.groups.len() as u32..).take(count as usize).map(RaftGroupId) {
             let at = |(id, shards): (NodeId, u16)| (id, shard_of_group(group, shards));
             nodes.sort_by_cached_key(|&node @ (id, _)| {
-                let ((leads, node_leads), (holds, _)) = (led.of(at(node)), held.of(at(node)));
+                let (leads, node_leads) = led.of(at(node));
+                let (holds, _) = held.of(at(node));
                 (!is_up(id), !self.is_member(id), leads, holds, node_leads, id)
             });
             let mut born = vec![nodes[0].0];
@@ -322,7 +326,8 @@ mod tests {
     #[test]
     fn group_0_is_spared_in_a_cluster_that_may_have_other_groups() {
         let spares = Layout::spares_catalog;
-        let (three, grown) = (formed(3, 3), add(&add(&formed(1, 1), 2), 3));
+        let three = formed(3, 3);
+        let grown = add(&add(&formed(1, 1), 2), 3);
         assert!(spares(&three) && spares(&grown));
         assert!(!spares(&formed(4, 1)) && !spares(&formed(1, 3)));
         assert!(spares(&formed(1, 3).with_groups(1, 3, |_| true).unwrap()));
@@ -333,7 +338,8 @@ mod tests {
 
     #[test]
     fn who_is_down_gets_no_groups_and_those_it_has_no_partitions() {
-        let (layout, down) = (formed(3, 3), [NodeId(3)]);
+        let layout = formed(3, 3);
+        let down = [NodeId(3)];
         for copies in [1, 2] {
             let made = layout.with_groups_of(copies, &down, false).unwrap().unwrap();
             assert!(made.groups[3..].iter().all(|place| !place.nodes.contains(&NodeId(3))));

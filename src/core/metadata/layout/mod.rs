@@ -271,12 +271,14 @@ impl Layout {
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Layout, DecodeError> {
-        let (epoch, formed_groups) = (reader.u64()?, reader.u32()?);
+        let epoch = reader.u64()?;
+        let formed_groups = reader.u32()?;
         let (nodes, forgotten) = read_known_nodes(reader)?;
         let mut groups = Vec::new();
         for _ in 0..reader.count("groups", GROUPS_MAX as usize)? {
             let copies = reader.u16()?;
-            let (born, nodes) = (read_nodes(reader)?, read_nodes(reader)?);
+            let born = read_nodes(reader)?;
+            let nodes = read_nodes(reader)?;
             groups.push(GroupPlace { born, nodes, copies });
         }
         let layout = Layout { epoch, formed_groups, nodes, forgotten, groups };
@@ -289,7 +291,8 @@ impl Layout {
 fn read_known_nodes(
     reader: &mut Reader<'_>,
 ) -> Result<(BTreeMap<NodeId, LayoutNode>, BTreeSet<NodeId>), DecodeError> {
-    let (mut nodes, mut forgotten) = (BTreeMap::new(), BTreeSet::new());
+    let mut nodes = BTreeMap::new();
+    let mut forgotten = BTreeSet::new();
     for _ in 0..reader.count("nodes", NODES_MAX + NODES_FORGOTTEN_MAX)? {
         let id = NodeId(reader.u32()?);
         let tag = reader.u8()?;

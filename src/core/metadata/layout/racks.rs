@@ -96,7 +96,8 @@ impl Layout {
         let stopped = self.stopped_by_rack();
         let worst = stopped.iter().rev().max_by_key(|(_, groups)| groups.len());
         let (rack, groups) = worst.filter(|(_, groups)| !groups.is_empty())?;
-        let (mut apart, pinned) = (self.clone(), pinned());
+        let mut apart = self.clone();
+        let pinned = pinned();
         apart.separate(&|group, _, _| !pinned.contains(&group));
         let mut unpinned = apart.clone();
         unpinned.separate(&|_, _, _| true);
@@ -113,7 +114,8 @@ impl Layout {
         } else {
             "they have too few replicas, or too many for the nodes of the other racks"
         };
-        let (count, all) = (groups.len(), self.groups.len());
+        let count = groups.len();
+        let all = self.groups.len();
         Some(format!("the loss of rack {rack} would stop {count} of the {all} Raft groups: {cure}"))
     }
 }

@@ -162,7 +162,8 @@ impl Layout {
 
 impl<'a> Spread<'a> {
     fn new(layout: &'a mut Layout, duty: Duty, may_move: MayMove<'a>) -> Spread<'a> {
-        let (mut nodes, mut shards) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut shards = Vec::new();
         for (id, node) in &layout.nodes {
             let takes_part = match duty {
                 Duty::Holds => node.state != NodeState::Leaving,
@@ -299,7 +300,8 @@ impl<'a> Spread<'a> {
     }
 
     fn make(&mut self, Move { group, from, to }: Move) {
-        let (giver, taker) = (self.shards[from].node, self.shards[to].node);
+        let giver = self.shards[from].node;
+        let taker = self.shards[to].node;
         self.shards[from].groups.retain(|held| *held != group);
         self.shards[from].load -= 1;
         self.nodes[giver].load -= 1;

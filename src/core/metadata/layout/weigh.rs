@@ -106,11 +106,13 @@ impl Layout {
         loads: &Loads,
         may_move: MayMove<'_>,
     ) -> BTreeMap<RaftGroupId, Overload> {
-        let (present, weights) = (self.clone(), loads.traffic_shares());
+        let present = self.clone();
+        let weights = loads.traffic_shares();
         let mut weighing = Weighing::new(self, &present, Duty::Leads, loads, weights, may_move);
         let mut causes = BTreeMap::new();
         for overload in overloads {
-            let (id, shard) = (overload.shard.0, usize::from(overload.shard.1.0));
+            let id = overload.shard.0;
+            let shard = usize::from(overload.shard.1.0);
             while let Some(step) = weighing.find_step_from(id, shard) {
                 causes.extend(step.iter().map(|next| (next.group, *overload)));
                 step.into_iter().for_each(|next| weighing.make(next));
@@ -251,7 +253,8 @@ impl<'a> Weighing<'a> {
     /// How much a chain of moves lowers the sum of the squared loads. `None` if it doesn't close a
     /// relative difference in load of `gap`.
     fn gain(&self, chain: &[Move], gap: f64) -> Option<f64> {
-        let (mut of_nodes, mut of_shards) = (0.0, 0.0);
+        let mut of_nodes = 0.0;
+        let mut of_shards = 0.0;
         for (made, next) in chain.iter().enumerate() {
             let weight = self.weights[next.group.0 as usize];
             for (id, change) in [(next.from, -weight), (next.to, weight)] {
@@ -279,7 +282,8 @@ impl<'a> Weighing<'a> {
     fn loads_after(&self, moves: &[Move], id: NodeId, group: RaftGroupId) -> (f64, f64) {
         let node = &self.nodes[&id];
         let shard = node.shard_of(group);
-        let (mut node_load, mut shard_load) = (node.load, node.shard_loads[shard]);
+        let mut node_load = node.load;
+        let mut shard_load = node.shard_loads[shard];
         for made in moves.iter().filter(|made| made.from == id || made.to == id) {
             let weight = self.weights[made.group.0 as usize];
             let change = if made.to == id { weight } else { -weight };

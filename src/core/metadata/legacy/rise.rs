@@ -12,7 +12,8 @@ const NAMES_MAX: usize = 20;
 /// The log lines for an upgrade from the level `from`: the work that it starts, and what the
 /// operator should do.
 pub fn notes_of_rise(catalog: &Catalog, from: FeatureLevel) -> Vec<String> {
-    let (config, is_cluster) = (catalog.broker_config(), catalog.layout().nodes.len() > 1);
+    let config = catalog.broker_config();
+    let is_cluster = catalog.layout().nodes.len() > 1;
     let mut notes = Vec::new();
     if from < LEVEL_2 {
         notes.push(

@@ -14,7 +14,9 @@ const MB: u64 = 1_000_000;
 /// A node of two groups. Group 0 has all partitions of the only topic.
 fn crowded(partitions: i32) -> Catalog {
     let mut catalog = Catalog::new(2, &[NodeId(1)], FeatureLevel::NEWEST);
-    let (name, config, down) = ("t".to_owned(), BTreeMap::new(), Some(Vec::new()));
+    let name = "t".to_owned();
+    let config = BTreeMap::new();
+    let down = Some(Vec::new());
     let creation =
         Command::CreateTopic { name, id: ID, partitions, replication_factor: 1, config, down };
     let targets = vec![MoveTarget::Group(RaftGroupId(0)); partitions as usize];
@@ -33,7 +35,8 @@ fn pin(catalog: &mut Catalog, partition: i32, pins: bool) {
 fn moved(catalog: &Catalog, partitions: &[(u64, u64)]) -> Vec<i32> {
     let total: u64 = partitions.iter().map(|(traffic, _)| traffic).sum();
     let group = GroupLoad { partitions: 1, bytes: 0, bytes_per_second: total * MB };
-    let (layout, loads) = (&catalog.layout.with_own_shards(2), &Loads::of_groups(vec![group]));
+    let layout = &catalog.layout.with_own_shards(2);
+    let loads = &Loads::of_groups(vec![group]);
     let keys = catalog.topic(b"t").unwrap().partitions.iter().map(|placement| placement.key);
     let busiest = Vec::from_iter(keys.zip(partitions).map(|(key, (traffic, size))| {
         PartitionLoad { key, share_ppm: (traffic * MB / total) as u32, bytes: size * MB }

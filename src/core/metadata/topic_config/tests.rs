@@ -120,7 +120,8 @@ fn valid(pairs: &[(&str, &str)]) -> TopicConfig {
 
 #[test]
 fn retention_acts_only_with_delete_in_the_policy() {
-    let (compacted, limited) = (Some(Compaction::DEFAULT), (Some(5), Some(6)));
+    let compacted = Some(Compaction::DEFAULT);
+    let limited = (Some(5), Some(6));
     for (policy, compaction, retention) in [
         ("delete", None, limited),
         ("compact", compacted, (None, None)),

@@ -149,7 +149,8 @@ impl Catalog {
 
     fn put_in_trash(&mut self, topic: Topic, at: Wallclock) {
         self.shrink_trash(TRASH_PARTITIONS_MAX - topic.partitions.len());
-        let (since, floor) = (self.version, self.epoch_floor.get());
+        let since = self.version;
+        let floor = self.epoch_floor.get();
         self.insert_trashed(Trashed { topic, since, at, floor, has_successor: false });
     }
 

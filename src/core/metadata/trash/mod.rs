@@ -215,7 +215,8 @@ impl Catalog {
 
     /// Adds a topic to the trash. Its id, its keys and its version must not be in use.
     fn insert_trashed(&mut self, trashed: Trashed) {
-        let (topic, since) = (&trashed.topic, trashed.since);
+        let topic = &trashed.topic;
+        let since = trashed.since;
         for (number, partition) in (0..).zip(&topic.partitions) {
             self.trash.by_key.insert(partition.key, (since, number));
             self.loads[partition.group.0 as usize] += 1;

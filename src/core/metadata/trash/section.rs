@@ -42,7 +42,9 @@ impl Catalog {
         let mut catalog = rest(all.rest)?;
         let mut last = 0;
         for _ in 0..reader.count("topics in the trash", TRASH_PARTITIONS_MAX)? {
-            let (since, at, floor) = (reader.u64()?, Wallclock(reader.i64()?), reader.i32()?);
+            let since = reader.u64()?;
+            let at = Wallclock(reader.i64()?);
+            let floor = reader.i32()?;
             let has_successor = reader.boolean()?;
             let topic = read_topic(&mut reader, catalog.for_all_topics())?;
             catalog.check_decoded(&topic)?;

@@ -255,7 +255,8 @@ fn an_adoption_deletes_no_more_than_it_says() {
         bucket.back_up(10, 3);
         bucket.round(HEIR, packs);
         let before = bucket.objects.clone();
-        let (objects, bytes) = (4 - packs as usize, 301 - 100 * u64::from(packs));
+        let objects = 4 - packs as usize;
+        let bytes = 301 - 100 * u64::from(packs);
         let expected = Adoption { backups: 1, objects, bytes, objection: lacks(10, false) };
         assert_eq!(examine(bucket, &before, OWNER, HEIR), Ok(expected));
         assert!(examine(bucket, &before, HEIR, OWNER).is_err(), "it may still run");

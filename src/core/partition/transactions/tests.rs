@@ -205,7 +205,8 @@ fn damaged_transactions_are_refused_or_stay_within_the_partition() {
 
 #[test]
 fn only_producers_without_an_open_transaction_make_room() {
-    let (mut partition, limit) = (empty(), PRODUCERS_PER_PARTITION_MAX as i64);
+    let mut partition = empty();
+    let limit = PRODUCERS_PER_PARTITION_MAX as i64;
     let batch = |producer_id| Sequence { producer_id, epoch: 0, first: 0, count: 1 };
     for id in 0..2 * limit + 2 {
         let at = if id <= limit { send(&mut partition, id, 1) } else { grow(&mut partition, 1) };

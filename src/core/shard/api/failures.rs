@@ -37,7 +37,8 @@ impl ApiWork<'_> {
             }
             ControlItem::LogStart { request: Some(request), .. } => {
                 let connections = &mut self.clients.connections;
-                let (id, part) = (request.request, request.part);
+                let id = request.request;
+                let part = request.part;
                 self.apis.admin_requests.log_start_lost(id, part, connections);
             }
             ControlItem::LogStart { .. } => {}

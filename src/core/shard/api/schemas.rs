@@ -99,8 +99,8 @@ impl ApiWork<'_> {
                 }
             }
             SchemaInput::Checked { number, verdicts } => {
-                let (dated, is_serving) =
-                    (self.storage.clocks.for_dates(now), self.state == Lifecycle::Serving);
+                let dated = self.storage.clocks.for_dates(now);
+                let is_serving = self.state == Lifecycle::Serving;
                 self.produce().on_verdicts(dated, number, verdicts, is_serving);
             }
         }
@@ -130,7 +130,8 @@ impl ApiWork<'_> {
     /// Passes the produced batches that need a schema check to the checking threads, and advances
     /// the requests about the registry's topic. Returns whether any batch or request still waits.
     pub(crate) fn poll_schemas(&mut self, now: Now) -> bool {
-        let (bytes_max, mut outputs) = (self.config.memory.request_queue / 2, Default::default());
+        let bytes_max = self.config.memory.request_queue / 2;
+        let mut outputs = Default::default();
         self.produce().hand_over_held(bytes_max, &mut outputs);
         self.outputs.extend(outputs);
         let has_held = self.produce().expire_held(now.time);
@@ -205,9 +206,10 @@ impl ApiWork<'_> {
         if self.apis.schemas.waiting.len() >= SCHEMA_LOG_REQUESTS_MAX {
             return Err(LogAnswer::Retry("too many requests wait at its leader".into()));
         }
-        let (log, catalog) =
-            (self.led(group).ok_or_else(new_leader)?, &self.cluster.control.catalog);
-        let (term, check) = (log.replica.term(), log.replica.next_read_index_check());
+        let log = self.led(group).ok_or_else(new_leader)?;
+        let catalog = &self.cluster.control.catalog;
+        let term = log.replica.term();
+        let check = log.replica.next_read_index_check();
         let step = match request {
             LogRequest::Find { .. } if group != CATALOG_GROUP => return Err(new_leader()),
             LogRequest::Find { .. } => LogReadStage::Confirming { check, log_end: Offset(0) },

@@ -34,7 +34,8 @@ pub(crate) struct Waitlist<Reply> {
 
 impl<Reply> Default for Waitlist<Reply> {
     fn default() -> Self {
-        let (requests, deposed) = (BTreeMap::new(), Vec::new());
+        let requests = BTreeMap::new();
+        let deposed = Vec::new();
         Waitlist { requests, next_caller: 0, next_check: Time::NEVER, deposed }
     }
 }

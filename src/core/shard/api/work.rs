@@ -38,7 +38,8 @@ impl ApiWork<'_> {
 
     #[inline]
     pub(crate) fn fetching(&mut self) -> (&mut Fetches, FetchContext<'_>) {
-        let (repairs, outputs) = (&mut self.storage.repairs, &mut *self.outputs);
+        let repairs = &mut self.storage.repairs;
+        let outputs = &mut *self.outputs;
         self.apis.fetching(self.config, self.cluster, self.groups, self.clients, repairs, outputs)
     }
 

@@ -272,7 +272,8 @@ impl Admission<'_> {
 
     /// A warning for the operator, if the catalog's users and ACLs don't fit the node's options.
     fn access_warning(&self) -> Option<&'static str> {
-        let (catalog, config) = (&self.cluster.control.catalog, &self.config.access);
+        let catalog = &self.cluster.control.catalog;
+        let config = &self.config.access;
         let access = catalog.access();
         let needs_certificates =
             has_acls_and_other_nodes(self.config, &self.cluster.control) == Some(true);

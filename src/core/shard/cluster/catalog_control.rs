@@ -605,7 +605,8 @@ mod tests {
         let mut groups = RaftGroups::new(config.shard, config.shards, Vec::new(), Time(0));
         let changes = vec![("n".repeat(10_000), ConfigChange::Delete)];
         let command = Command::AlterBrokerConfig { changes, replace_all: false };
-        let (cluster, outputs) = (ClusterView::new(&config), &mut VecDeque::new());
+        let cluster = ClusterView::new(&config);
+        let outputs = &mut VecDeque::new();
         control.propose(command, CommandWaiter::ProducerIds, &cluster, &mut groups, outputs);
         let done = control.poll_done().expect("it is refused at once");
         assert!(matches!(done.result, Err(CatalogError::InvalidConfig(_))), "{:?}", done.result);

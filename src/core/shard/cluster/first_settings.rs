@@ -56,7 +56,8 @@ impl ClusterWork<'_> {
     /// Compares the node's options with the catalog. `None` if they must not be proposed again.
     #[cold]
     pub(crate) fn compare_options(&mut self, now: Now) -> Option<OptionsComparison> {
-        let (catalog, state) = (&self.cluster.control.catalog, &mut self.cluster.options);
+        let catalog = &self.cluster.control.catalog;
+        let state = &mut self.cluster.options;
         let level = catalog.level();
         state.compared = Some(catalog.version);
         // Below this level, the catalog doesn't record who made a setting. Proposing the options a

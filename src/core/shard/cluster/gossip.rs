@@ -126,7 +126,8 @@ impl ClusterWork<'_> {
     /// On shard 0: logs the changes in which nodes are reachable and up to date, and passes the new
     /// overview to the other shards. Returns whether it is new.
     pub(crate) fn tell_overview(&mut self, overview: &Overview) -> bool {
-        let (before, own) = (&self.cluster.view.overview, self.config.node);
+        let before = &self.cluster.view.overview;
+        let own = self.config.node;
         if overview == before {
             return false;
         }

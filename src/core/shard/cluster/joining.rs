@@ -62,7 +62,8 @@ impl ClusterWork<'_> {
     /// catalog may be old, so a feature level below the floor is only named once group 0 is
     /// current.
     pub(crate) fn starting(&self) -> String {
-        let (node, level) = (self.config.node, self.cluster.control.catalog.level());
+        let node = self.config.node;
+        let level = self.cluster.control.catalog.level();
         let is_current = self.groups.get(CATALOG_GROUP).is_some_and(RaftGroup::is_current);
         admin_call::below_floor(node, level).filter(|_| is_current).unwrap_or_else(|| {
             format!(
@@ -76,7 +77,8 @@ impl ClusterWork<'_> {
 impl Cluster {
     /// Whether this node is being removed from the cluster, and has already left group 0.
     pub(crate) fn has_left(&self) -> bool {
-        let (node, members) = (self.view.node(), self.view.members_of(CATALOG_GROUP));
+        let node = self.view.node();
+        let members = self.view.members_of(CATALOG_GROUP);
         !self.view.holders(CATALOG_GROUP).contains(&node)
             && members.is_some_and(|members| !members.voters.contains(&node))
     }

@@ -140,7 +140,8 @@ impl Balance<'_> {
             return best_linked(replica.voters());
         }
         let layout = self.control.layout()?;
-        let (first, holders) = (layout.first(id)?, layout.holders(id));
+        let first = layout.first(id)?;
+        let holders = layout.holders(id);
         let is_holder = holders.contains(&own);
         // A node that was removed from group 0 and then restarted will never serve. So it must
         // transfer its groups now.

@@ -108,7 +108,8 @@ impl Upgrade<'_> {
             self.peers.ask_mark(*node, to);
         }
         self.outputs.push_back(Output::MarkDirectory { level: to });
-        let (until, waiters) = (now + MARK_TIMEOUT, vec![waiter]);
+        let until = now + MARK_TIMEOUT;
+        let waiters = vec![waiter];
         let other = self.level.rise.replace(Rise { to, epoch, unmarked, until, waiters });
         for waiter in other.into_iter().flat_map(|rise| rise.waiters) {
             self.tell_risen(waiter, Err(CatalogError::LayoutChanged));

@@ -30,7 +30,8 @@ impl Holding<'_> {
     pub(crate) fn note_members(&mut self) {
         for index in self.groups.indexes() {
             let log = &self.groups.at(index).log;
-            let (group, members) = (log.id, log.replica.group_members());
+            let group = log.id;
+            let members = log.replica.group_members();
             if self.cluster.current_members(group) != Some(members)
                 && let Some(told) = self.members_to_tell(group)
             {

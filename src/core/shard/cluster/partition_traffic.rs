@@ -48,7 +48,8 @@ impl PartitionTraffic {
         group_of: impl Fn(PartitionKey) -> Option<RaftGroupId>,
     ) -> Vec<(PartitionKey, u32)> {
         let Some(all) = &mut self.bytes else { return Vec::new() };
-        let (mut led, mut totals) = (Vec::new(), BTreeMap::<_, u64>::new());
+        let mut led = Vec::new();
+        let mut totals = BTreeMap::<_, u64>::new();
         all.retain(|key, bytes| {
             if let Some(group) = group_of(*key) {
                 *totals.entry(group).or_default() += *bytes;

@@ -119,8 +119,8 @@ impl Controlling<'_> {
     /// The reason why the present traffic can't be used to judge the layout. It follows the word
     /// "while" in the log.
     fn journal_ends(&self, now: Time) -> Result<Vec<Position>, String> {
-        let (layout, overview) =
-            (self.cluster.control.catalog.layout(), &self.cluster.view.overview);
+        let layout = self.cluster.control.catalog.layout();
+        let overview = &self.cluster.view.overview;
         if now < self.plane.balancer.copies_count_until
             || self.cluster.control.catalog.moves().len() > 0
         {
@@ -157,7 +157,8 @@ impl Controlling<'_> {
         let may_move = |group, _, to| self.is_healthy(group, to);
         let LeaderPlan { next, causes } = layout.plan_for(overloads, loads, &may_move)?;
         let moves = causes.into_iter().filter_map(|(group, overload)| {
-            let (from, to) = (layout.first(group)?, next.first(group)?);
+            let from = layout.first(group)?;
+            let to = next.first(group)?;
             Some(BalancerMove {
                 at: now.wallclock,
                 what: format!("the leader of Raft group {group}"),
@@ -192,7 +193,8 @@ impl Controlling<'_> {
                 way: format!("from Raft group {from} to group {to}"),
                 why: format!("it got {}, {cause}", rate_in_words(bytes_per_second)),
             };
-            let (id, target) = (topic.id, MoveTarget::Group(to));
+            let id = topic.id;
+            let target = MoveTarget::Group(to);
             (Command::Move(MoveChange::Begin { id, partition, target, pins: false }), vec![made])
         };
         catalog.relief(&measured).into_iter().map(command).collect()

@@ -90,7 +90,8 @@ impl Controlling<'_> {
     pub(crate) fn confirm_catalog(&mut self) -> Option<Confirmed> {
         let group = self.groups.get(CATALOG_GROUP)?;
         let ReplicaStatus::Reaches(reach) = group.status() else { return None };
-        let (own, voters) = (self.config.node, group.log.replica.voters());
+        let own = self.config.node;
+        let voters = group.log.replica.voters();
         let (round, silent) = self.plane.confirmations.questions(voters, self.clocks.own);
         self.plane.confirmations.on_answer(round, own, reach.last);
         for node in silent.into_iter().filter(|node| *node != own) {

@@ -167,7 +167,8 @@ mod tests {
     fn the_rest_of_a_segment_that_was_closed_early_is_no_traffic() {
         const MIB: u64 = 1 << 20;
         let counted = |ends_mib: &[u64]| {
-            let (mut reports, group) = (Reports::new(128 * MIB), RaftGroupId(0));
+            let mut reports = Reports::new(128 * MIB);
+            let group = RaftGroupId(0);
             for end in ends_mib {
                 reports.hear(&[GroupReport { group, end: Position(end * MIB), bytes: 0 }], Time(0));
             }

@@ -76,7 +76,8 @@ impl TrafficWindow {
 
     /// The traffic between two samples.
     fn loads(&self, first: usize, last: usize, catalog: &Catalog) -> Loads {
-        let (first, last) = (&self.samples[first], &self.samples[last]);
+        let first = &self.samples[first];
+        let last = &self.samples[last];
         let seconds = last.at.since(first.at).as_secs_f64();
         let groups = catalog.layout().group_ids().zip(first.ends.iter().zip(&last.ends));
         Loads::of_groups(Vec::from_iter(groups.map(|(group, (from, to))| GroupLoad {

@@ -184,7 +184,8 @@ impl AgeClock {
         let within = earlier.take_while(|jump| jump.age_ms.saturating_add(passed_ms) < within_ms);
         // Finds the largest net jump ahead between any moment in that period and now. It is enough
         // to check the moment just before each jump.
-        let (mut behind_ms, mut furthest_ms) = (jump_ms, jump_ms.max(0));
+        let mut behind_ms = jump_ms;
+        let mut furthest_ms = jump_ms.max(0);
         for jump in within {
             behind_ms = behind_ms.saturating_add(jump.by_ms);
             furthest_ms = furthest_ms.max(behind_ms);
@@ -229,7 +230,8 @@ impl AgeClock {
 /// would never grow old.
 fn join_closest(jumps: &mut Vec<ClockJump>) {
     let ratio = |at: &usize| {
-        let (older, younger) = (jumps[*at - 1].age_ms, jumps[*at + 1].age_ms);
+        let older = jumps[*at - 1].age_ms;
+        let younger = jumps[*at + 1].age_ms;
         1000 * i128::from(older.max(1)) / i128::from(younger.max(1))
     };
     let Some(at) = (1..jumps.len() - 1).min_by_key(ratio) else { return };

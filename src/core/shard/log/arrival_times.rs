@@ -205,7 +205,8 @@ mod tests {
 
     /// The marks of a partition that has got one late record a second, for `count` seconds.
     fn of_seconds(count: i64) -> ArrivalTimes {
-        let (mut times, mut records) = (ArrivalTimes::default(), Vec::new());
+        let mut times = ArrivalTimes::default();
+        let mut records = Vec::new();
         for second in 0..count {
             Mark { from: Offset(second), by: Wallclock(second * 1000) }
                 .encode_for(KEY, &mut records);
@@ -227,7 +228,8 @@ mod tests {
 
     #[test]
     fn the_marks_of_many_deleted_partitions_go_over_several_calls() {
-        let (mut times, mut records) = (ArrivalTimes::default(), Vec::new());
+        let mut times = ArrivalTimes::default();
+        let mut records = Vec::new();
         let mark = Mark { from: Offset(0), by: Wallclock(0) };
         (0..2 * TIDIED_MAX as u32 + 1)
             .for_each(|key| mark.encode_for(PartitionKey(key), &mut records));
@@ -241,7 +243,9 @@ mod tests {
 
     #[test]
     fn a_checkpoint_keeps_the_marks() {
-        let (times, mut read, mut bytes) = (of_seconds(100), ArrivalTimes::default(), Vec::new());
+        let times = of_seconds(100);
+        let mut read = ArrivalTimes::default();
+        let mut bytes = Vec::new();
         times.encode(&mut bytes);
         read.load(&bytes).unwrap();
         assert_eq!(read, times);

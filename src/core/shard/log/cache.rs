@@ -45,7 +45,8 @@ impl Log {
         offset: Offset,
     ) -> Option<impl Iterator<Item = CachedRun> + use<'a>> {
         let start = self.journal.older_start()?;
-        let (key, settled) = (partition.key, &self.settled);
+        let key = partition.key;
+        let settled = &self.settled;
         let is_compacted = settled.erasures.partitions.contains_key(&key)
             || settled.manifest.cleaned(key).is_some()
             || offset < partition.forgotten();

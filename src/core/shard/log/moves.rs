@@ -74,7 +74,8 @@ impl Log {
         partition: &Partition,
         catalog: &Catalog,
     ) -> Option<Offset> {
-        let (key, start) = (partition.key, partition.log_start());
+        let key = partition.key;
+        let start = partition.log_start();
         let until = self.stores.moves.source_ends(key).compacted;
         // A partition with records in the bucket isn't compacted, so its consumers would wait in
         // vain.
@@ -94,7 +95,8 @@ impl Log {
     /// [`Log::compacted_until`] while a round of compaction has only replaced the partition's first
     /// blocks.
     pub(crate) fn compaction_reach(&self, partition: &Partition) -> Offset {
-        let (key, manifest) = (partition.key, &self.settled.manifest);
+        let key = partition.key;
+        let manifest = &self.settled.manifest;
         let first = manifest.blocks_from(key, partition.log_start()).first();
         let of_round = first.map(|block| manifest.files()[&block.file].compacted_until(key));
         self.compacted_until(partition).max(of_round.unwrap_or_default())
@@ -138,7 +140,8 @@ impl Log {
         placement: PartitionPlacement,
         copy: PartitionKey,
     ) -> StateSnapshot {
-        let (log_start, end) = (partition.log_start(), partition.high_watermark());
+        let log_start = partition.log_start();
+        let end = partition.high_watermark();
         let mut producers = Vec::new();
         partition.encode_producers(end, &mut producers);
         let queues = self.stores.queues.encode_as(partition.key, copy);
@@ -243,7 +246,8 @@ impl LeaderEpochs<'_> {
 
     /// Each epoch that has records, with its first offset.
     fn starts(&self) -> Vec<(i32, Offset)> {
-        let (start, end) = (self.partition.log_start(), self.partition.high_watermark());
+        let start = self.partition.log_start();
+        let end = self.partition.high_watermark();
         let inherited = self
             .inherited
             .iter()
@@ -308,7 +312,8 @@ impl Stores {
 /// offset `copied`.
 pub(crate) fn sizes(log: &Log, partition: &Partition, copied: Option<Offset>) -> (u64, u64) {
     let kept = log.kept(partition);
-    let (start, end) = (partition.log_start(), partition.high_watermark());
+    let start = partition.log_start();
+    let end = partition.high_watermark();
     let local_start = log.settled.local_start(partition).min(end);
     let share = |bytes: u64, of: i64, among: i64| {
         (u128::from(bytes) * of.max(0) as u128 / among.max(1) as u128) as u64

@@ -192,7 +192,8 @@ impl Packed {
         retention: &Retention,
         mut behind: u64,
     ) -> Offset {
-        let (key, start) = (partition.key, partition.log_start());
+        let key = partition.key;
+        let start = partition.log_start();
         let Some(end) = self.ends.get(&key) else { return start };
         let Some(list) = self.whole_list() else {
             let drops_all = retention.drops(behind, end.max_timestamp) == Some(true);
@@ -221,7 +222,8 @@ impl Log {
 
     /// The size of a partition's records on this disk, from an offset on.
     pub(crate) fn bytes_from(&self, partition: &Partition, offset: Offset) -> u64 {
-        let (key, manifest) = (partition.key, &self.settled.manifest);
+        let key = partition.key;
+        let manifest = &self.settled.manifest;
         bytes_of(manifest.blocks_from(key, offset))
             + partition.journal_bytes_from(manifest.end(key).max(offset))
     }

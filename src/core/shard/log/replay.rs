@@ -117,7 +117,8 @@ fn records(
     if run.base_offset != partition.log_end() {
         return Err(format!("the offsets of partition key {} have a gap", run.partition));
     }
-    let (bytes, mut read) = (entry.data(data.clone()), 0);
+    let bytes = entry.data(data.clone());
+    let mut read = 0;
     for (at, batch) in record_batch::batches(bytes) {
         read = at.end;
         if batch.is_transactional() {
@@ -128,7 +129,8 @@ fn records(
             if batch.is_control() && end.is_none() {
                 return Err(format!("partition key {} has an unknown marker", run.partition));
             }
-            let (producer_id, offset) = (batch.producer_id, Offset(batch.base_offset));
+            let producer_id = batch.producer_id;
+            let offset = Offset(batch.base_offset);
             edges.push(Edge { partition: run.partition, producer_id, offset, end });
         }
         // A transaction marker has no sequence number.

@@ -267,7 +267,8 @@ fn moves(
     proof: BarrierProof<'_>,
     removed: &mut Removed,
 ) -> Vec<ControlItem> {
-    let (mut moves, mut expiries) = (Vec::new(), Expiries::default());
+    let mut moves = Vec::new();
+    let mut expiries = Expiries::default();
     let is_held = catalog.broker_config().holds_retention;
     for partition in log.partitions.within(slots) {
         let Some(stored) = RetainedPartition::of(log, partition, catalog) else { continue };
@@ -332,7 +333,9 @@ impl<'a> RetainedPartition<'a> {
         catalog: &'a Catalog,
     ) -> Option<RetainedPartition<'a>> {
         let (topic, number) = catalog.stored_partition(partition.key)?;
-        let (settled, stores, packed_end) = (&log.settled, &log.stores, log.packed_end(partition));
+        let settled = &log.settled;
+        let stores = &log.stores;
+        let packed_end = log.packed_end(partition);
         Some(RetainedPartition { catalog, topic, number, partition, settled, stores, packed_end })
     }
 

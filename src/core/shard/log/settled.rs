@@ -264,7 +264,8 @@ impl Settled {
 
     /// The offset from which this disk has all records of a partition.
     pub(crate) fn local_start(&self, partition: &Partition) -> Offset {
-        let (key, start) = (partition.key, partition.log_start());
+        let key = partition.key;
+        let start = partition.log_start();
         let gaps =
             self.manifest.missing(key, start..self.packed.end(key).min(partition.journal_from()));
         gaps.last().map_or(start, |gap| gap.end)
@@ -342,7 +343,8 @@ impl Settled {
         partition: &Partition,
         retention: &Retention,
     ) -> Option<Offset> {
-        let (key, packed_end) = (partition.key, self.packed.end(partition.key));
+        let key = partition.key;
+        let packed_end = self.packed.end(partition.key);
         let blocks = self.manifest.blocks_from(key, packed_end);
         let end = self.manifest.end(key).max(packed_end);
         if end == Offset(0) {
@@ -455,7 +457,8 @@ impl Log {
 
     /// The size of one of the group's partitions.
     pub fn kept(&self, partition: &Partition) -> Kept {
-        let (key, manifest) = (partition.key, &self.settled.manifest);
+        let key = partition.key;
+        let manifest = &self.settled.manifest;
         let settled_bytes = manifest.bytes(key);
         let dirty_bytes = manifest
             .cleaned(key)

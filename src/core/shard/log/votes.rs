@@ -42,7 +42,8 @@ impl Log {
     pub(crate) fn note_flushed(&mut self) {
         let is_new = self.journal.flush_position() != self.vote_file.flushed
             || self.replica.held_by_all() != self.vote_file.held_by_all;
-        let (last, mut vote) = (self.last_entry(), self.vote_file.vote);
+        let last = self.last_entry();
+        let mut vote = self.vote_file.vote;
         // Raft never asks to write the term that it was started with. But a repair at the next
         // start relies on the vote file's term, so that must not be below the last entry's.
         let lacks_term = vote.term < last.term;

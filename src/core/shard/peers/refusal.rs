@@ -168,7 +168,8 @@ fn misfits(own: &Hello, hello: &Hello) -> Option<String> {
 impl Peers {
     /// Why this node refuses another one, if it does.
     pub(super) fn refusal(&self, hello: &Hello, now: Time) -> Option<Refusal> {
-        let (node, own) = (hello.node, self.hello.node);
+        let node = hello.node;
+        let own = self.hello.node;
         if let Some(why) = incompatible(&self.hello, hello) {
             return Some(why.into());
         }

@@ -86,7 +86,8 @@ impl Peers {
     ) -> bool {
         let way = &self.relay_routes.ways[&to];
         let route = RelayRoute { group, origin: self.hello.node, onward: way[1..].to_vec() };
-        let (place, asked) = (self.place_of(way[0], group), Box::new(asked));
+        let place = self.place_of(way[0], group);
+        let asked = Box::new(asked);
         let wrapper = Request::Relay { route, request: &[] };
         self.ask_with(place, RequestPurpose::ByRelay { to, asked }, &wrapper, request, buffers)
     }
@@ -108,7 +109,8 @@ impl Peers {
             }
             return self.handle(route.origin, unwrapped, reply, request, now);
         }
-        let (next, group) = (route.onward.remove(0), route.group);
+        let next = route.onward.remove(0);
+        let group = route.group;
         let asked = RequestPurpose::Relayed { reply, is_last: route.onward.is_empty() };
         let wrapper = Request::Relay { route, request: &[] };
         let buffers = vec![ResponseSlice::Bytes(request.clone())];

@@ -96,7 +96,8 @@ impl Peers {
         number: u64,
         question: &[u8],
     ) -> bool {
-        let (place, asked) = (self.place_of(to, group), RequestPurpose::Losses { number });
+        let place = self.place_of(to, group);
+        let asked = RequestPurpose::Losses { number };
         !self.relay_routes.leads_to(to) && self.ask(place, asked, &Request::Losses { question })
     }
 
@@ -105,7 +106,8 @@ impl Peers {
     pub(crate) fn ask_quorum(&mut self, to: NodeId, group: RaftGroupId, request: u64) -> bool {
         // The request isn't relayed, since the protocol version of a node without a direct link is
         // unknown, and may be too old for it.
-        let (place, asked) = (self.place_of(to, group), RequestPurpose::Quorum { request });
+        let place = self.place_of(to, group);
+        let asked = RequestPurpose::Quorum { request };
         !self.relay_routes.leads_to(to) && self.ask(place, asked, &Request::Quorum { group })
     }
 
@@ -192,8 +194,8 @@ impl Peers {
         request: &LogRequest,
         may_relay: bool,
     ) -> bool {
-        let (asked, head) =
-            (RequestPurpose::Schemas { number }, Request::Schemas { group, request: &[] });
+        let asked = RequestPurpose::Schemas { number };
+        let head = Request::Schemas { group, request: &[] };
         (may_relay || !self.relay_routes.leads_to(to))
             && self.ask_member_with(to, group, asked, &head, |out| request.encode(out), Vec::new())
     }

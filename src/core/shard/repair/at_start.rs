@@ -210,8 +210,10 @@ impl DamageAtStart {
         bytes: &[u8],
         write: &mut Write<'_>,
     ) -> Result<(), String> {
-        let (entry, before) = (Entry::of_buffer(bytes, position), self.last().end);
-        let (index, term) = (entry.header.index, entry.header.term);
+        let entry = Entry::of_buffer(bytes, position);
+        let before = self.last().end;
+        let index = entry.header.index;
+        let term = entry.header.term;
         let rules_out = |later: &Later| {
             entry.end() > later.position || index >= later.index || term > later.term
         };
@@ -377,7 +379,8 @@ impl DamageAtStart {
     /// Whether the next entry on this disk continues the chain after `last`, and isn't left over
     /// from before a truncation.
     fn goes_on(&self, last: &Believed, source: &mut dyn SegmentSource) -> bool {
-        let (at, previous_crc) = (last.end, Some(last.crc));
+        let at = last.end;
+        let previous_crc = Some(last.crc);
         let place = JournalPlace { group: self.group, at, previous_crc };
         let found = held(source, self.segment_bytes, place);
         let head = found.and_then(|(position, bytes)| EntryHead::read(&bytes, position));

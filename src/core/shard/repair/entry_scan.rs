@@ -77,7 +77,8 @@ impl EntryScan {
         limit: Position,
         buffer: Option<Buffer>,
     ) -> Scanned {
-        let (journal, start) = (&own.log.journal, self.reading);
+        let journal = &own.log.journal;
+        let start = self.reading;
         let scanned = self.on_read(journal, limit, buffer);
         let Scanned::Entries { buffer, mut heads, .. } = scanned else { return scanned };
         let stale = heads.iter().position(|head| own.judge().is_stale(head, buffer.bytes(), start));
@@ -104,7 +105,8 @@ impl EntryScan {
             self.bytes = ENTRY_ALIGN_BYTES;
             return self.read(journal, limit);
         };
-        let (mut heads, mut previous_crc) = (Vec::new(), self.place.previous_crc);
+        let mut heads = Vec::new();
+        let mut previous_crc = self.place.previous_crc;
         let (end, behind) =
             scan(buffer.bytes(), self.reading, self.until(journal, limit), |head| {
                 let before = previous_crc.replace(head.crc);

@@ -148,10 +148,12 @@ impl Repair<'_> {
         // Damage is only reported if the question has the previous entry's checksum. Without it,
         // the position in the question may simply be wrong.
         if matches!(scanned, Scanned::Bad { .. }) && previous_crc.is_some() {
-            let (repairs, outputs) = (&mut *self.repairs, &mut *self.outputs);
+            let repairs = &mut *self.repairs;
+            let outputs = &mut *self.outputs;
             repairs.damaged(own, at, previous_crc, FoundBy::Comparison, outputs);
         }
-        let (start, limit) = (journal.start(), limit(own));
+        let start = journal.start();
+        let limit = limit(own);
         let answer = |next: Position, is_damaged, entries| Sums {
             start,
             end: limit,

@@ -179,7 +179,8 @@ impl Damage {
 
 /// The log line that reports new damage.
 fn told(group: &RaftGroup, at: Position, found_by: FoundBy, is_repairable: bool) -> String {
-    let (id, segment) = (group.log.id, group.log.journal.locate(at).0);
+    let id = group.log.id;
+    let segment = group.log.journal.locate(at).0;
     let by = match found_by {
         FoundBy::Consumer { offset, key } => {
             format!("the first is at offset {offset} of partition key {key}")
@@ -214,7 +215,8 @@ pub(super) fn check(
     let places = &places[..1 + usize::from(previous_crc.is_some())];
     let entry = places.iter().find_map(|position| Entry::read(bytes, *position));
     let entry = entry.ok_or("what it sent is no whole entry of that place")?;
-    let (position, end) = (entry.header.position, entry.end());
+    let position = entry.header.position;
+    let end = entry.end();
     let leaves_segment = journal.locate(position).1 + bytes.len() as u64 > journal.segment_bytes();
     if end.0 - position.0 != bytes.len() as u64 || end > limit(group) || leaves_segment {
         return Err("what it sent doesn't fit there".to_string());
@@ -359,7 +361,8 @@ impl Repair<'_> {
     pub(super) fn compare(&mut self, group: RaftGroupId, at: Position, came: FetchedEntry) {
         let Some(own) = self.groups.get(group) else { return };
         let Some(damage) = self.repairs.places.get_mut(&(group, at)) else { return };
-        let (position, bytes) = (came.position, came.bytes.len());
+        let position = came.position;
+        let bytes = came.bytes.len();
         damage.state = RepairStage::Comparing { came };
         let reading = RepairReadPurpose::Compare { group, at };
         self.outputs.push_back(self.repairs.read(own, position, bytes, reading));

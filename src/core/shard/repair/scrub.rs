@@ -273,7 +273,8 @@ impl Repair<'_> {
     /// damage.
     fn scrub_found(&mut self, place: JournalPlace, otherwise: JournalPlace, now: Now) {
         let Some(own) = self.groups.get(place.group) else { return };
-        let (repairs, outputs) = (&mut *self.repairs, &mut *self.outputs);
+        let repairs = &mut *self.repairs;
+        let outputs = &mut *self.outputs;
         // The fault may lie in the entries before the one that looks damaged: they may have been
         // truncated, although the disk still returns them. So their chain of checksums is checked
         // first (`trace`).

@@ -275,7 +275,8 @@ impl Repair<'_> {
             };
         }
         trace.stage = TraceStage::Waiting;
-        let (place, by) = (trace.place, trace.found_by);
+        let place = trace.place;
+        let by = trace.found_by;
         let own = if trace.repaired == Some(place) { None } else { self.groups.get(id.group) };
         let JournalPlace { at, previous_crc, .. } = place;
         if !own.is_some_and(|own| self.repairs.damaged(own, at, previous_crc, by, self.outputs)) {

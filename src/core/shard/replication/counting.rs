@@ -156,7 +156,8 @@ impl RaftGroup {
             }
             return None;
         };
-        let (term, last) = (self.log.replica.term(), self.log.last_entry());
+        let term = self.log.replica.term();
+        let last = self.log.last_entry();
         let flushed = self.log.journal.flush_position();
         // `goal` is the last entry that the leader has reported. A follower has reached it once its
         // own last entry has the same term, and its journal is on disk up to the goal's end

@@ -115,7 +115,8 @@ impl RaftGroup {
     /// Whether writes of the journal or of the vote file are waiting, and none of them has finished
     /// since the last check.
     fn writes_stand_still(&self) -> bool {
-        let (log, flushed) = (&self.log, self.log.journal.flush_position());
+        let log = &self.log;
+        let flushed = self.log.journal.flush_position();
         let vote_waits =
             !log.is_vote_on_disk() && log.votes_written() == self.disk_health.votes_written;
         flushed == self.disk_health.flushed
@@ -206,7 +207,8 @@ impl RaftGroup {
     /// records. New records would wait here forever. Entries that free space would have to wait
     /// behind them.
     pub(crate) fn lacks_majority(&self, now: Time, is_up: impl Fn(NodeId) -> bool) -> bool {
-        let (own, voters) = (self.log.replica.node(), self.log.replica.voters());
+        let own = self.log.replica.node();
+        let voters = self.log.replica.voters();
         let is_full = |node: &NodeId| match *node == own {
             true => self.log.is_disk_filling_up(),
             false => self.disk_health.is_full(*node, now),

@@ -126,7 +126,8 @@ impl Feed {
         if buffer.is_none() || first.is_some_and(|head| judge.is_stale(&head, bytes, at)) {
             behind = Behind::Nothing;
         } else if !heads.is_empty() {
-            let (at, previous_crc) = (passed.unwrap_or(at), sent.map(|sent| sent.crc));
+            let at = passed.unwrap_or(at);
+            let previous_crc = sent.map(|sent| sent.crc);
             return Fed::Unproven(JournalPlace { group: judge.log.id, at, previous_crc });
         }
         let next = journal.next_segment_start(at);

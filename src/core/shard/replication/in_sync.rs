@@ -58,7 +58,8 @@ impl RaftGroup {
         for node in replica.voters().iter().copied().filter(takes_part) {
             let follower =
                 by_node.entry(node).or_insert(Follower { is_in_sync: false, goal, since: now });
-            let (was_in_sync, lag) = (follower.is_in_sync, now.since(follower.since));
+            let was_in_sync = follower.is_in_sync;
+            let lag = now.since(follower.since);
             follower.is_in_sync &= lag < LAG_MAX;
             if replica.matched(node) >= follower.goal && replica.hears(node) {
                 *follower = Follower {

@@ -68,7 +68,8 @@ impl RaftGroup {
 
     fn sample(&self, node: NodeId, rate: &mut CatchUpRate, now: Time) {
         let append = self.log.journal.append_position();
-        let (fed, in_snapshot) = (self.catch_ups.feeding(node), self.snapshot_lag(node));
+        let fed = self.catch_ups.feeding(node);
+        let in_snapshot = self.snapshot_lag(node);
         let matched = self.log.replica.matched_end(node);
         if in_snapshot.is_some() || fed.is_some() {
             rate.served_at = Some(now);

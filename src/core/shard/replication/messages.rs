@@ -68,7 +68,8 @@ impl Replicating<'_> {
         for place in &message.places {
             // Raft's log begins where the recent entries do, so a missing entry was just evicted.
             let Some(entry) = group.log.journal.recent(place.position) else { return };
-            let (buffer, end) = (entry.buffer.clone(), place.bytes as usize);
+            let buffer = entry.buffer.clone();
+            let end = place.bytes as usize;
             buffers.push(ResponseSlice::Buffer { buffer, start: 0, end });
         }
         let at_once = group.log.pending.waiting(AckLevel::Replicated) > 0;

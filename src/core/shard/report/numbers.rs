@@ -192,7 +192,8 @@ impl Shard {
         let racks = real.iter().flat_map(|layout| layout.stopped_by_rack());
         let nodes = layout.into_iter().flat_map(|layout| layout.nodes.keys().copied());
         let others = nodes.filter(|node| *node != self.config.node);
-        let (state, catalog) = (self.config.bucket, &self.cluster.control.catalog);
+        let state = self.config.bucket;
+        let catalog = &self.cluster.control.catalog;
         let bucket = self.apis.admin_requests.bucket_health(state, catalog, &self.groups);
         ShardNumbers {
             bucket_problems: bucket.problems.len(),
@@ -265,7 +266,8 @@ impl Shard {
 
 impl RaftGroup {
     fn numbers(&self, scrub: &Scrub) -> GroupNumbers {
-        let (progress, metrics) = (self.log.progress(), &self.log.metrics);
+        let progress = self.log.progress();
+        let metrics = &self.log.metrics;
         let leaderships = self.log.replica.leaderships();
         GroupNumbers {
             group: self.log.id.0,
@@ -316,7 +318,8 @@ impl RaftGroup {
             |matched: Option<LogIndex>| last.saturating_sub(matched.map_or(0, |index| index.0));
         members
             .map(|member| {
-                let (node, behind) = (member.node, self.replica_lag(member.node));
+                let node = member.node;
+                let behind = self.replica_lag(member.node);
                 let of_leader = (node == self.log.replica.node()).then_some(0);
                 ReplicaLag {
                     node: node.0,

@@ -58,8 +58,8 @@ impl Shard {
 
     /// The other nodes as this shard knows them. `None` until the shard knows its cluster.
     pub fn surroundings(&self) -> Option<Surroundings> {
-        let (access, layout) =
-            (self.cluster.control.catalog.access(), self.cluster.control.catalog.layout());
+        let access = self.cluster.control.catalog.access();
+        let layout = self.cluster.control.catalog.layout();
         let in_state = |state: NodeState| {
             let nodes = layout.nodes.iter().filter(|(_, node)| node.state == state);
             Vec::from_iter(nodes.map(|(id, _)| *id))

@@ -74,7 +74,8 @@ impl Shard {
             (first..group.log.partitions.slot_count() as u32).map(move |slot| (group, slot))
         });
         let mut topics: BTreeMap<&str, TopicSize> = BTreeMap::new();
-        let (trash, mut trash_bytes) = (self.cluster.control.catalog.trash(), 0);
+        let trash = self.cluster.control.catalog.trash();
+        let mut trash_bytes = 0;
         for (group, slot) in places.by_ref().take(METRICS_PART_MAX) {
             let Some(partition) = group.log.partitions.get(PartitionSlot(slot)) else { continue };
             let kept = group.log.kept(partition);

@@ -37,7 +37,8 @@ impl Expired {
         settled.packed.list = Some(PackList::new(&group.stores.packs));
         for partition in group.partitions.iter() {
             let Some((topic, number)) = catalog.stored_partition(partition.key) else { continue };
-            let (settled, stores) = (&settled, &group.stores);
+            let settled = &settled;
+            let stores = &group.stores;
             let packed_end = settled.packed.end(partition.key);
             let stored = RetainedPartition {
                 catalog,

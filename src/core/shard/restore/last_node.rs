@@ -320,7 +320,8 @@ impl Alone {
     /// Describes the topics and coordinators that are lost if the groups in `new` begin empty. The
     /// caller adds the groups' files.
     fn without(new: &[RaftGroupId], gone: Vec<NodeId>, catalog: &Catalog) -> Alone {
-        let (mut emptied, mut emptied_in_part) = (Vec::new(), BTreeMap::new());
+        let mut emptied = Vec::new();
+        let mut emptied_in_part = BTreeMap::new();
         for topic in catalog.stored_topics() {
             let lost = (0..)
                 .zip(&topic.partitions)
@@ -592,8 +593,10 @@ mod tests {
 
     #[test]
     fn a_staged_offset_past_the_end_commits_as_the_end() {
-        let (key, mut store) = (FirstKey(1), GroupStore::default());
-        let (group, offsets) = ("g".to_owned(), vec![(key, committed(9))]);
+        let key = FirstKey(1);
+        let mut store = GroupStore::default();
+        let group = "g".to_owned();
+        let offsets = vec![(key, committed(9))];
         store.apply(GroupRecord::OffsetsStaged { group, producer_id: 7, number: 1, offsets });
         staged_within(&store, |_| Some(Offset(4)))
             .into_iter()

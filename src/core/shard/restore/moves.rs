@@ -107,7 +107,8 @@ fn abort_in_partial_copies(group: &mut Checkpoint, catalog: &Catalog) {
 /// on this node. Then this node has missed the end of the move, or holds no replica of the source.
 fn finish(moving: &Move, groups: &Groups, catalog: &Catalog) -> Option<Command> {
     let Move { from, copy, target, attempt, .. } = *moving;
-    let (source, target) = (groups.get(&catalog.placement(from)?.group)?, groups.get(&target)?);
+    let source = groups.get(&catalog.placement(from)?.group)?;
+    let target = groups.get(&target)?;
     let &Arrival::Adopted { attempt: adopted, term: target_term, ref epochs, .. } =
         target.stores.moves.arrivals().get(&copy)?
     else {

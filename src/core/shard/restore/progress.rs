@@ -52,7 +52,8 @@ impl KeptProgress {
     }
 
     fn kept_of(&self, decided: &Decided) -> Result<Vec<u8>, DecodeError> {
-        let (records, mut kept) = (&decided.batch.records, Vec::new());
+        let records = &decided.batch.records;
+        let mut kept = Vec::new();
         match decided.kind {
             StateKind::Transactions | StateKind::Moves | StateKind::ArrivalTimes => {
                 kept.extend(records)
@@ -95,8 +96,8 @@ impl KeptProgress {
 /// left out as a whole. Without its changes, it would begin at offset 0 and still look like the
 /// copy.
 fn kept_of_queues(records: &[u8]) -> Result<Vec<u8>, DecodeError> {
-    let (all, mut kept) =
-        (QueueRecord::decode_all(records).collect::<Result<Vec<_>, _>>()?, Vec::new());
+    let all = QueueRecord::decode_all(records).collect::<Result<Vec<_>, _>>()?;
+    let mut kept = Vec::new();
     let copied = BTreeSet::from_iter(all.iter().filter_map(|record| match record {
         QueueRecord::Copied(id, _) => Some(id),
         _ => None,

@@ -51,7 +51,8 @@ pub(crate) fn open_group(
     files: &GroupFiles,
     source: &mut dyn SegmentSource,
 ) -> Result<Opened, String> {
-    let (group, expected) = (files.group, owner_in(config, files));
+    let group = files.group;
+    let expected = owner_in(config, files);
     owner::check_journal(expected, files, source).map_err(|why| refusal(config, group, &why))?;
     let mut opened = open_journal(config, files, source)?;
     let mut foreign = None;
@@ -281,7 +282,8 @@ fn start_replica(
 fn open_installing(config: &ShardConfig, files: &GroupFiles, level: LogLevel, why: &str) -> Opened {
     let in_progress_file = files.checkpoint.as_deref().filter(|file| is_in_progress_file(file));
     let vote_file = vote_of(files).unwrap_or_else(VoteFile::forgotten);
-    let (id, cache_bytes) = (files.group, config.journal_cache_bytes);
+    let id = files.group;
+    let cache_bytes = config.journal_cache_bytes;
     let segments = Segments::new(config.segment_bytes, SegmentId(0), SegmentId(0));
     let tail = JournalTail { append: Position(0), last_crc: 0 };
     let nothing = Chain { end: Position(SEGMENT_HEADER_BYTES), ..Chain::default() };
@@ -487,7 +489,8 @@ fn checkpoint_of(files: &GroupFiles) -> Result<Checkpoint, String> {
 fn notes(group: RaftGroupId, found: &Replayed) -> Vec<(LogLevel, String)> {
     let mut notes = Vec::new();
     let mut note = |level, line: String| notes.push((level, format!("Raft group {group}: {line}")));
-    let (replayed, blocks) = (found.raft.len(), found.unreadable.len());
+    let replayed = found.raft.len();
+    let blocks = found.unreadable.len();
     if replayed > 0 {
         note(LogLevel::Info, format!("replayed the last {replayed} entries of its journal"));
     }
@@ -564,7 +567,8 @@ mod tests {
         let start = Position(SEGMENT_HEADER_BYTES);
         let until = Chain { index: LogIndex(20), term: Term(5), crc: 1, end: Position(20 << 12) };
         let offer = |term| Offer { start, until, checkpoint_bytes: 10, term: Term(term) };
-        let (connection, serial) = (ConnectionId(1), Serial::default());
+        let connection = ConnectionId(1);
+        let serial = Serial::default();
         let reply = ReplyTo { connection, serial, at_once: true };
         // This leader may lack entries that were acknowledged here in term 9.
         let work = group.on_offer(NodeId(0), offer(8), reply, Time(0));

@@ -92,7 +92,8 @@ impl StorageWork<'_> {
         if bytes < std::mem::replace(&mut self.storage.cache.checked_bytes, bytes) {
             self.storage.cache.drains = vec![now.time + DRAIN_AGAIN_AFTER, now.time];
         }
-        let (review, now) = (self.review_cache(readers, now), now.time);
+        let review = self.review_cache(readers, now);
+        let now = now.time;
         let is_within_limit = self.evict_older(now);
         let mut has_lent_buffers = false;
         for group in self.groups.iter_mut() {

@@ -180,7 +180,8 @@ impl Needs {
         let last = self.scan.take().map(|scan| scan.group);
         let later = groups.iter().filter(|group| Some(group.log.id) > last);
         let Some(RaftGroup { log, .. }) = later.min_by_key(|group| group.log.id) else { return };
-        let (history, leads) = (self.histories.entry(log.id).or_default(), log.replica.is_leader());
+        let history = self.histories.entry(log.id).or_default();
+        let leads = log.replica.is_leader();
         let end = log.applied().end;
         self.scan = Some(Scan {
             group: log.id,

@@ -31,7 +31,8 @@ impl StorageWork<'_> {
         if self.cluster.control.is_unmarked(self.config) {
             return;
         }
-        let (count, segment_bytes) = (self.groups.len() as u64, self.config.segment_bytes);
+        let count = self.groups.len() as u64;
+        let segment_bytes = self.config.segment_bytes;
         let own_share = self.config.disk_bytes / count;
         let least_share = self.least_share(index).min(own_share);
         let journals = count * u64::from(self.config.shards);
@@ -78,7 +79,8 @@ impl StorageWork<'_> {
         }
         if log.journal.is_due_to_close() && log.is_serving() {
             // Closing a segment needs one more entry. A log start of 0 is a no-op to fill it with.
-            let (partition, offset) = (PartitionKey(0), Offset(0));
+            let partition = PartitionKey(0);
+            let offset = Offset(0);
             group.close_segment(ControlItem::LogStart { partition, offset, request: None }, now);
         }
     }
@@ -95,7 +97,8 @@ impl StorageWork<'_> {
 /// About how much space a journal takes, with the files that the node keeps for reuse. `share` is
 /// its part of `--journal-bytes`.
 fn bytes_with_recycled(journal: &Journal, share: u64) -> u64 {
-    let (segment_bytes, trimmed) = (journal.segment_bytes(), journal.start().0);
+    let segment_bytes = journal.segment_bytes();
+    let trimmed = journal.start().0;
     // Only trimmed segments are kept for reuse, so they take at most the trimmed bytes.
     let recycled = share.saturating_add(SEGMENTS_AHEAD * segment_bytes).min(trimmed);
     journal.disk_bytes() + if journal.takes_whole_segments() { recycled } else { 0 }

@@ -60,8 +60,8 @@ impl StorageWork<'_> {
         else {
             return;
         };
-        let (catalog, proof) =
-            (&self.cluster.control.catalog, self.storage.read_barrier.proof(now));
+        let catalog = &self.cluster.control.catalog;
+        let proof = self.storage.read_barrier.proof(now);
         let is_full = self.groups.iter().any(|group| group.log.space_deadline().is_some());
         let mut items = self.config.slice_items;
         for group in self.groups.iter_mut().filter(|group| group.log.id >= first) {
@@ -134,9 +134,11 @@ impl StorageWork<'_> {
         }
         let flushed = group.log.progress().flush;
         if let Some(taken) = group.log.checkpoint.poll(flushed) {
-            let (until, bytes) = (taken.until, taken.bytes);
+            let until = taken.until;
+            let bytes = taken.bytes;
             group.snapshots.keep(|| retention::start_after(&group.log, until.end), until, &bytes);
-            let (group, position) = (group.log.id, until.end);
+            let group = group.log.id;
+            let position = until.end;
             self.outputs.push_back(Output::WriteCheckpoint { group, position, bytes });
         }
     }

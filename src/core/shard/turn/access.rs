@@ -40,7 +40,8 @@ impl Shard {
         waiter: CommandWaiter,
         now: Now,
     ) {
-        let (principal, host) = (option.into(), String::new());
+        let principal = option.into();
+        let host = String::new();
         let operator = Client { principal, host, listener: ListenerId(0) };
         self.with_author(self.config.access.audit.then_some(&operator), now, |shard| {
             let groups = &mut shard.groups;

@@ -30,7 +30,8 @@ impl Shard {
                     self.apis.shares.on_committed(partition);
                 }
                 LogEvent::Command { command, request_id } => {
-                    let (groups, outputs) = (&mut self.groups, &mut self.outputs);
+                    let groups = &mut self.groups;
+                    let outputs = &mut self.outputs;
                     self.cluster.control.committed(
                         *command,
                         request_id,
@@ -67,7 +68,8 @@ impl Shard {
                         trimmable.push(index);
                     }
                     if let Some(request) = request {
-                        let (id, part) = (request.request, request.part);
+                        let id = request.request;
+                        let part = request.part;
                         let connections = &mut self.clients.connections;
                         self.apis.admin_requests.log_start_done(id, part, log_start, connections);
                     }

@@ -126,7 +126,8 @@ impl Shard {
     pub(crate) fn follow_leader(&mut self, index: GroupIndex) {
         let id = self.groups.at(index).log.id;
         let group = self.groups.at(index);
-        let (node, term) = (self.cluster.view.node(), group.log.replica.term());
+        let node = self.cluster.view.node();
+        let term = group.log.replica.term();
         if group.log.is_serving() {
             let leader = Leader { node, term };
             if self.cluster.view.leading(id) != Some(leader) {

@@ -31,7 +31,8 @@ impl Shard {
 
     #[inline]
     pub(crate) fn fetching(&mut self) -> (&mut Fetches, FetchContext<'_>) {
-        let (repairs, outputs) = (&mut self.storage.repairs, &mut self.outputs);
+        let repairs = &mut self.storage.repairs;
+        let outputs = &mut self.outputs;
         self.apis.fetching(
             &self.config,
             &self.cluster,

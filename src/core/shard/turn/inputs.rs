@@ -186,7 +186,8 @@ impl Shard {
                 }
             }
             message => {
-                let (cluster, groups) = (&self.cluster.view, &mut self.groups);
+                let cluster = &self.cluster.view;
+                let groups = &mut self.groups;
                 self.cluster.control.on_message(from, message, cluster, groups, &mut self.outputs);
                 // The message may have changed the layout. Follow it now, since the requests of
                 // this turn may already name a partition in a new group.

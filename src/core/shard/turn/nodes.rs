@@ -259,7 +259,8 @@ impl Shard {
                 self.cluster.control.on_proposal(&command, reply, &mut self.groups);
             }
             PeerEvent::Proposed { proposal, version } => {
-                let (cluster, outputs) = (&self.cluster.view, &mut self.outputs);
+                let cluster = &self.cluster.view;
+                let outputs = &mut self.outputs;
                 self.cluster.control.on_proposed(proposal, version, cluster, outputs);
             }
             PeerEvent::Asked { question, reply } => {

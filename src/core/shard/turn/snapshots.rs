@@ -100,7 +100,8 @@ impl Shard {
                     self.storage.repairs.forget(group);
                 }
                 InstallWork::Catalog(catalog) => {
-                    let (cluster, outputs) = (&self.cluster.view, &mut self.outputs);
+                    let cluster = &self.cluster.view;
+                    let outputs = &mut self.outputs;
                     self.cluster.control.replace(*catalog, cluster, &mut self.groups, outputs);
                     if !self.cluster.control.has_catalog() {
                         self.cluster.control.publish(cluster, &mut self.groups, outputs);
@@ -135,7 +136,8 @@ impl Shard {
         self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
         match catalog {
             Some(catalog) if id == CATALOG_GROUP => {
-                let (cluster, outputs) = (&self.cluster.view, &mut self.outputs);
+                let cluster = &self.cluster.view;
+                let outputs = &mut self.outputs;
                 self.cluster.control.replace(catalog, cluster, &mut self.groups, outputs);
             }
             _ => self.cluster.control.adopt_partitions(&mut self.groups),

@@ -38,7 +38,8 @@ fn one_login_waits_for_new_keys_and_old_keys_outlive_a_failure() {
         reader.answer(wishes.try_recv().unwrap().unwrap());
         verdict()
     };
-    let (old, new) = (Signer::new("old"), Signer::new("new"));
+    let old = Signer::new("old");
+    let new = Signer::new("new");
     assert_eq!(log_in(&old), None);
     assert_eq!(publish(json!({ "keys": [old.public] })), Some(alice()));
 
@@ -68,7 +69,8 @@ fn answer_once(server: &TcpListener, answer: &str) {
 fn keys_are_read_at_intervals_and_sooner_after_a_failure() {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/keys", server.local_addr().unwrap());
-    let (old, new) = (Signer::new("old"), Signer::new("new"));
+    let old = Signer::new("old");
+    let new = Signer::new("new");
     let only = |signer: &Signer| format!("200 OK\r\n\r\n{}", json!({ "keys": [signer.public] }));
     let answers = [only(&old), "503 Unavailable\r\n\r\n".into(), only(&new)];
     std::thread::spawn(move || answers.iter().for_each(|answer| answer_once(&server, answer)));

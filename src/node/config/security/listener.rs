@@ -120,7 +120,8 @@ fn secure(
     options: &SecurityOptions,
     listener: &ListenerConfig,
 ) -> Result<ListenerSecurity, ConfigError> {
-    let (name, protocol) = (listener.name.clone(), listener.protocol);
+    let name = listener.name.clone();
+    let protocol = listener.protocol;
     let mut shared = options.all_listeners.clone();
     if protocol.has_sasl() {
         // As in Kafka (KIP-684), a SASL listener only asks for client certificates if its own

@@ -84,7 +84,8 @@ impl Security {
 
     /// The names of the ports with HTTP that have TLS, in the order of their ids.
     fn web_ports(&self) -> impl Iterator<Item = (&'static str, &Option<ListenerTls>)> {
-        let (rest, registry) = (RestApi::Records.name(), RestApi::Registry.name());
+        let rest = RestApi::Records.name();
+        let registry = RestApi::Registry.name();
         let all = [("page", &self.page), (rest, &self.rest), (registry, &self.registry)];
         all.into_iter().filter(|(_, tls)| tls.is_some())
     }
@@ -112,7 +113,8 @@ impl Security {
             protocol: Protocol::Ssl,
             tls: tls.clone(),
         });
-        let (peers, peer_files) = (self.peers, self.peer_files.clone());
+        let peers = self.peers;
+        let peer_files = self.peer_files.clone();
         settings::TlsSettings { listeners: listeners.chain(web).collect(), peers, peer_files }
     }
 

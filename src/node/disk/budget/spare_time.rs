@@ -247,8 +247,10 @@ mod tests {
     /// The lowest and the highest speed in the last 40 of 80 periods. `micros` gives the latency of
     /// a journal write at a speed of background work, or with `None` while that work pauses.
     fn speeds(micros: impl Fn(Option<u32>) -> u64) -> (u32, u32) {
-        let (mut now, mut traffic) = (Instant::now(), Traffic { bytes: 1, ..Traffic::default() });
-        let (mut control, mut speeds) = (SpeedControl::new(now), Vec::new());
+        let mut now = Instant::now();
+        let mut traffic = Traffic { bytes: 1, ..Traffic::default() };
+        let mut control = SpeedControl::new(now);
+        let mut speeds = Vec::new();
         for _ in 0..80 {
             let Allowance { speed, pause } = control.allowance(now, traffic).unwrap();
             speeds.push(speed);
@@ -276,7 +278,8 @@ mod tests {
 
     #[test]
     fn work_is_free_while_the_journals_are_quiet_and_pauses_when_they_begin() {
-        let (now, written) = (Instant::now(), Traffic { bytes: 4096, ..Traffic::default() });
+        let now = Instant::now();
+        let written = Traffic { bytes: 4096, ..Traffic::default() };
         let mut control = SpeedControl::new(now);
         assert_eq!(control.allowance(now, Traffic::default()), None);
         let later = now + Duration::from_secs(60);
@@ -290,8 +293,9 @@ mod tests {
     #[test]
     fn the_wait_for_a_busy_cpu_counts_as_rest() {
         let sleeps = [Duration::from_micros(300), Duration::from_millis(15)].map(|late| {
-            let (mut pace, mut sleeps) =
-                (BackgroundPace::begin(&SpareTime::new(Default::default()), Arc::default()), 0);
+            let mut pace =
+                BackgroundPace::begin(&SpareTime::new(Default::default()), Arc::default());
+            let mut sleeps = 0;
             for _ in 0..1000 {
                 pace.rest(3 * STRETCH_MIN, |time| {
                     sleeps += 1;

@@ -48,9 +48,13 @@ impl Disk {
     fn run(&mut self, offered_mb: f64, users: &[DiskUser], read_bytes: usize) -> MinuteResults {
         let mut shares =
             Vec::from_iter(users.iter().map(|user| DiskShare::new(&self.budget, *user)));
-        let (half, end, mut writes) = (self.now + 30.0, self.now + 60.0, Vec::new());
-        let (mut due, mut mb) = (vec![self.now; 1 + users.len()], vec![0.0; 1 + users.len()]);
-        let (mut written_at, mut sampled_at) = (self.now - 0.001, self.now);
+        let half = self.now + 30.0;
+        let end = self.now + 60.0;
+        let mut writes = Vec::new();
+        let mut due = vec![self.now; 1 + users.len()];
+        let mut mb = vec![0.0; 1 + users.len()];
+        let mut written_at = self.now - 0.001;
+        let mut sampled_at = self.now;
         if offered_mb == 0.0 {
             due[0] = f64::MAX;
         }

@@ -415,7 +415,9 @@ mod tests {
     fn a_kept_segment_is_only_used_again_when_it_has_no_name_and_no_reader() {
         for is_read in [false, true] {
             let (dir, mut files) = new_files();
-            let (segment, segment_bytes, ring) = (SegmentId(5), 1 << 20, files.ring);
+            let segment = SegmentId(5);
+            let segment_bytes = 1 << 20;
+            let ring = files.ring;
             let header = SegmentHeader { group: GROUP, segment, segment_bytes, node: NodeId(0) };
             let mut content = header.encode().to_vec();
             content.resize(1 << 20, 1);
@@ -453,9 +455,11 @@ mod tests {
     #[test]
     fn a_kept_segment_is_only_erased_while_it_has_one_name() {
         let (dir, mut files) = new_files();
-        let (segment, path, mut content) =
-            (SegmentId(5), dense_path(&dir, GROUP, FILE), vec![1; 2 << 20]);
-        let (first_name, elsewhere) = (segment_path(&dir, GROUP, segment), dir.join("link"));
+        let segment = SegmentId(5);
+        let path = dense_path(&dir, GROUP, FILE);
+        let mut content = vec![1; 2 << 20];
+        let first_name = segment_path(&dir, GROUP, segment);
+        let elsewhere = dir.join("link");
         fs::write(&path, &content).unwrap();
         fs::hard_link(&path, &first_name).unwrap();
         let extents = [4096..12288, 16384..3 << 19];
@@ -506,7 +510,8 @@ mod tests {
         files.finish(GROUP, FILE).unwrap();
         assert_eq!(listed(), [(FILE, bytes.len() as u64)]);
         let expected = [&bytes[4096..], &[0; 4096]].concat();
-        let (mut by_job, mut by_start) = (vec![1; bytes.len()], vec![1; bytes.len()]);
+        let mut by_job = vec![1; bytes.len()];
+        let mut by_start = vec![1; bytes.len()];
         files.pace = Some(pace());
         files.read(GROUP, FILE, 4096, &mut by_job).unwrap();
         DirSource::new(&dir).read_dense(GROUP, FILE, 4096, &mut by_start).unwrap();

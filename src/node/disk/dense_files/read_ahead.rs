@@ -57,7 +57,8 @@ struct SequentialReader {
 impl SequentialReader {
     fn start(path: &Path, from: u64) -> io::Result<SequentialReader> {
         let file = open_direct(path, false, 0)?;
-        let ((deliver, filled), (used, empty)) = (flume::bounded(PIECES), flume::bounded(PIECES));
+        let (deliver, filled) = flume::bounded(PIECES);
+        let (used, empty) = flume::bounded(PIECES);
         std::thread::Builder::new().name("dense-read".to_string()).spawn(move || {
             let pieces = (0..PIECES).map(|_| AlignedMemory::huge(PIECE_BYTES)).chain(empty);
             for (at, mut piece) in (from..).step_by(PIECE_BYTES).zip(pieces) {
@@ -98,7 +99,8 @@ mod tests {
         let mut bytes: Vec<u8> = (0..5_u32 << 20).flat_map(u32::to_le_bytes).collect();
         std::fs::write(&path, &bytes).unwrap();
         bytes.resize(32 << 20, 0);
-        let (mut ahead, mut at) = (ReadAhead::default(), 0);
+        let mut ahead = ReadAhead::default();
+        let mut at = 0;
         for kib in [3000, 2000, 8, 1028, 9000, 128, 2048, 6000] {
             let mut read = vec![1; kib << 10];
             assert_eq!(ahead.read(&path, at, &mut read), at >= ROW_BYTES, "at {at}");

@@ -127,7 +127,8 @@ impl Connection {
             Err(error) => {
                 io.counters.tls_handshakes_failed.up();
                 if is_refused_certificate(&error) {
-                    let (connection, why) = (self.id, error.to_string());
+                    let connection = self.id;
+                    let why = error.to_string();
                     io.inbox.push(Input::CertificateRefused { connection, why });
                 }
                 if is_mistake(&error) {
@@ -253,7 +254,8 @@ impl Connection {
 
     /// Logs why this connection ends.
     pub(super) fn warn(&self, io: &ShardIo, why: &dyn std::fmt::Display) {
-        let (tls, address) = (io.tls.borrow(), self.address);
+        let tls = io.tls.borrow();
+        let address = self.address;
         let (name, protocol) = tls.node.listener(self.listener);
         let protocol = protocol.name();
         io.warnings.say(|| match self.dialed {

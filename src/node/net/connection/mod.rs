@@ -140,7 +140,8 @@ impl Connection {
         io.counters.connections_opened.up();
         io.inbox.push(Input::ConnectionOpened { connection: id, host, listener });
         // `spawn_local` runs a task up to its first wait before it returns.
-        let (writer, writer_io) = (connection.clone(), io.clone());
+        let writer = connection.clone();
+        let writer_io = io.clone();
         spawn_local(async move {
             let _ = writer.write_all(&writer_io).await;
             writer.end_task(&writer_io);

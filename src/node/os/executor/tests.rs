@@ -20,7 +20,8 @@ fn a_sleep_is_neither_rounded_up_to_a_millisecond_nor_spent_spinning() {
         spawn_blocking("slow", || std::thread::sleep(Duration::from_millis(5))).await.unwrap();
         // Load can make any number of sleeps late, but rounding would make all of them late.
         for _ in 0..20_000 {
-            let (began, checks) = (Instant::now(), with_executor(|on| on.checks.get()));
+            let began = Instant::now();
+            let checks = with_executor(|on| on.checks.get());
             sleep(Duration::from_micros(300)).await;
             let checks = with_executor(|on| on.checks.get()) - checks;
             if began.elapsed() < Duration::from_millis(1) && (1..=3).contains(&checks) {

@@ -68,7 +68,8 @@ impl Future for Timer {
             return Poll::Ready(());
         }
         let nth = self.nth;
-        let (at, waker) = (self.at, context.waker().clone());
+        let at = self.at;
+        let waker = context.waker().clone();
         self.nth = Some(with_executor(|on| {
             let nth = nth.unwrap_or_else(|| on.timers.made.replace(on.timers.made.get() + 1));
             on.timers.set.borrow_mut().insert((at, nth), waker);

@@ -44,7 +44,8 @@ fn a_write_goes_on_though_nobody_waits_for_it() {
             for nth in 0..64u64 {
                 let mut buffer = DiskBuffer::take(4096);
                 buffer.bytes_mut().fill(nth as u8 + 1);
-                let (file, buffer) = (file.clone(), Rc::new(buffer));
+                let file = file.clone();
+                let buffer = Rc::new(buffer);
                 drop(spawn_local(async move { file.write_at(buffer, nth * 4096).await }));
             }
             // The last writes are still under way when the executor ends.

@@ -16,7 +16,9 @@ const CONTEXT_LINES: usize = 6;
 /// The `lines` that differ between the version `from` and a `version` of a `subject`. `backward`
 /// says why the latter can't read what the former wrote, and `forward` the reverse.
 pub fn between(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (subject, from, to) = (form.text("subject"), form.number("from")?, form.number("version")?);
+    let subject = form.text("subject");
+    let from = form.number("from")?;
+    let to = form.number("version")?;
     let registry = readable::registry_for(visitor, subject)?;
     let read = |number| -> Result<_> {
         let document = registry.version(subject, Which::Number(number))?.document;
@@ -24,7 +26,8 @@ pub fn between(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         let schema = schema.map_err(|why| format!("version {number} can't be compared: {why}"));
         Ok((with_references(text, &document), schema))
     };
-    let ((old_text, old), (new_text, new)) = (read(from)?, read(to)?);
+    let (old_text, old) = read(from)?;
+    let (new_text, new) = read(to)?;
     let mut answer = json!({ "from": from, "version": to });
     answer["lines"] = rows(around_changes(&diff::lines(&old_text, &new_text)).into_iter());
     match (old, new) {

@@ -34,7 +34,8 @@ pub enum Expected {
 pub fn schemas(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     visitor.topic(form)?;
     visitor.check_majority()?;
-    let (mut answer, is_thorough) = (json!({}), !form.text("thorough").is_empty());
+    let mut answer = json!({});
+    let is_thorough = !form.text("thorough").is_empty();
     let subjects = subjects_to_look_up(visitor, form);
     for part in RecordPart::BOTH {
         let found = match &subjects {
@@ -57,7 +58,8 @@ pub fn expected(visitor: &mut Visitor<'_>, form: &Form, part: RecordPart) -> Exp
     let found = subjects_to_look_up(visitor, form)
         .and_then(|subjects| find(visitor, form, subjects.as_ref(), part, true));
     found.unwrap_or_else(|problem| {
-        let (part, why) = (part.word(), problem.told().1);
+        let part = part.word();
+        let why = problem.told().1;
         Expected::Doubt(format!("it is unknown whether the topic's {part}s have a schema: {why}"))
     })
 }

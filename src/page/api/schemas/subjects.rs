@@ -19,7 +19,8 @@ use hutong_schema::wire::SchemaName;
 /// them.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let Some(registry) = visitor.schemas.registry() else { return Ok(json!({ "rows": [] })) };
-    let (mut names, fits) = (registry.subjects(false)?, form.filter());
+    let mut names = registry.subjects(false)?;
+    let fits = form.filter();
     names.retain(|name| fits(name));
     let mut names = readable::only_readable(visitor, names, |name| name)?;
     let omitted = cut(&mut names, WEB_UI_ROWS_MAX);

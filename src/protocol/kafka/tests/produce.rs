@@ -260,8 +260,10 @@ fn a_template_says_what_the_encoder_says() {
                 log_start_offset: 0x2122_2324_2526_2728,
                 ..outcomes()[0]
             };
-            let (mut put, mut encoded) = (vec![9], vec![9]);
-            let (id, partition) = (0x3132_3334, 0x4142_4344);
+            let mut put = vec![9];
+            let mut encoded = vec![9];
+            let id = 0x3132_3334;
+            let partition = 0x4142_4344;
             template.put(&mut put, id, partition, &outcome);
             encode_single_response(&mut encoded, version, id, &topic, partition, &outcome, &[]);
             assert_eq!(put, encoded, "version {version}, topic of {} bytes", topic.len());

@@ -23,7 +23,8 @@ fn acls() -> impl Strategy<Value = Acl> {
         select(Permission::VALUES),
     );
     fields.prop_map(|(principal, kind, (pattern, name), host, operation, permission)| {
-        let (principal, host) = (principal.into(), host.into());
+        let principal = principal.into();
+        let host = host.into();
         Acl { principal, kind, pattern, name, host, operation, permission }
     })
 }
@@ -66,8 +67,11 @@ proptest! {
 }
 
 fn acl(host: &str, permission: Permission, operation: Operation) -> Acl {
-    let (principal, name, host) = ("User:a".into(), "t".into(), host.into());
-    let (kind, pattern) = (ResourceKind::Topic, Pattern::Literal);
+    let principal = "User:a".into();
+    let name = "t".into();
+    let host = host.into();
+    let kind = ResourceKind::Topic;
+    let pattern = Pattern::Literal;
     Acl { principal, kind, pattern, name, host, operation, permission }
 }
 

@@ -42,7 +42,8 @@ fn an_rsa_key_is_for_rs256_unless_it_says_otherwise() {
     let mut key = json!(Jwk::from_decoding_key(&public, None).unwrap());
     let [rs, ps] =
         [("RS256", &RSA_PKCS1_SHA256), ("PS256", &RSA_PSS_SHA256)].map(|(name, padding)| {
-            let (text, mut signature) = (unsigned(json!({ "alg": name }), json!({})), [0; 256]);
+            let text = unsigned(json!({ "alg": name }), json!({}));
+            let mut signature = [0; 256];
             pair.sign(padding, &SystemRandom::new(), text.as_bytes(), &mut signature).unwrap();
             Secret::new(format!("{text}.{}", BASE64.encode(signature)))
         });
@@ -59,7 +60,8 @@ fn an_rsa_key_is_for_rs256_unless_it_says_otherwise() {
 /// CVE-2026-33557, CVE-2025-61673.
 #[test]
 fn no_token_passes_without_the_providers_signature() {
-    let (real, other) = (Signer::new("a"), Signer::new("a"));
+    let real = Signer::new("a");
+    let other = Signer::new("a");
     let text = |header| unsigned(header, json!({}));
     for (token, part) in [
         (Secret::default(), "no JWT"),

@@ -78,7 +78,8 @@ fn a_difference_names_the_field_inside_unions_arrays_and_maps() {
         let by_shop = format!("lines: ['null',{{'type':'map','values':{lines}}}]");
         schema(&record("Order", &[&by_shop, "gift: 'Line'"]))
     };
-    let (new, old) = (order(&["price: 'int'", "tax: 'int'"]), order(&["price: 'double'"]));
+    let new = order(&["price: 'int'", "tax: 'int'"]);
+    let old = order(&["price: 'double'"]);
     let words = new.can_read(&old, Policy::default()).into_iter().map(|one| one.words);
     assert_eq!(
         words.collect::<Vec<_>>(),
@@ -107,7 +108,8 @@ fn a_union_of_hundreds_of_records_is_compared() {
         let records = (0..count).map(|number| record(&format!("E{number}"), &fields));
         schema(&format!("[{}]", records.collect::<Vec<_>>().join(",")))
     };
-    let (new, old) = (events(601), events(600));
+    let new = events(601);
+    let old = events(600);
     assert_eq!(found(&new, &old), [""; 0]);
     assert_eq!(found(&old, &new), ["MISSING_UNION_BRANCH"]);
     let too_many = events(1400);

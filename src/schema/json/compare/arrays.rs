@@ -83,8 +83,10 @@ impl<'a> Comparison<'a> {
 
     fn contains(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let Some(read) = pair.reader.contains else { return Ok(FoundDifferences::default()) };
-        let (mode, wanted) = (pair.goal.mode, pair.reader.asserts.contained);
-        let (mut has_enough, mut has_few_enough) = (wanted.min == 0, wanted.max.is_none());
+        let mode = pair.goal.mode;
+        let wanted = pair.reader.asserts.contained;
+        let mut has_enough = wanted.min == 0;
+        let mut has_few_enough = wanted.max.is_none();
         for writer in &pair.writers {
             let (Some(written), count) = (writer.contains, writer.asserts.contained) else {
                 continue;

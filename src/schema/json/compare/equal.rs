@@ -34,7 +34,8 @@ impl<'a> Equality<'a> {
         let mut unequal = Vec::new();
         let mut at = 0;
         while let Some((&ids, _)) = reached.get_index(at) {
-            let (left, right) = (&self.left.nodes[ids.0], &self.right.nodes[ids.1]);
+            let left = &self.left.nodes[ids.0];
+            let right = &self.right.nodes[ids.1];
             match self.known.get(&ids) {
                 Some(true) => {}
                 None if look_alike(left, right, budget)? => {

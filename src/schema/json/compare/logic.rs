@@ -80,7 +80,8 @@ impl<'a> Comparison<'a> {
         let was_any_of = pair.writers.iter().any(|writer| !writer.any_of.is_empty())
             && pair.writers.iter().all(|writer| writer.one_of.is_empty());
         let forbids_overlap = keyword == "oneOf" && (pair.goal.mode.is_exact || was_any_of);
-        let (mut found, mut missing) = (FoundDifferences::default(), Kinds::NONE);
+        let mut found = FoundDifferences::default();
+        let mut missing = Kinds::NONE;
         for kind in pair.goal.kinds.each().filter(|kind| pair.has(*kind)) {
             let has_kind = |id: &Id| pair.reading.graph.nodes[*id].kinds.meets(kind);
             let candidates: Vec<Id> = branches.iter().copied().filter(has_kind).collect();
@@ -167,7 +168,9 @@ impl<'a> Comparison<'a> {
     fn condition(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let Goal { mode, kinds, .. } = pair.goal;
         let Some(condition) = pair.reader.condition else { return Ok(FoundDifferences::default()) };
-        let (mut thens, mut otherwises, mut is_known) = (Vec::new(), Vec::new(), false);
+        let mut thens = Vec::new();
+        let mut otherwises = Vec::new();
+        let mut is_known = false;
         for writer in &pair.writers {
             if let Some(written) = writer.condition
                 && self.are_equal(pair, condition, written)?

@@ -112,7 +112,8 @@ impl<'a> Comparison<'a> {
     ) -> Result<GoalPair<'a>, GaveUp> {
         let (reading, writing) =
             if mode.is_swapped { (self.writer, self.reader) } else { (self.reader, self.writer) };
-        let (mut ids, mut unseen) = (BTreeSet::new(), writers.to_vec());
+        let mut ids = BTreeSet::new();
+        let mut unseen = writers.to_vec();
         self.budget.pay(PAIR_STEPS as usize)?;
         while let Some(id) = unseen.pop() {
             self.budget.pay(4)?;

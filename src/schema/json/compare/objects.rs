@@ -91,7 +91,8 @@ impl<'a> Comparison<'a> {
         node: &'a Subschema,
         is_reader: bool,
     ) -> Result<Vec<&'a Subschema>, GaveUp> {
-        let (mut seen, mut unseen) = (BTreeSet::new(), vec![node]);
+        let mut seen = BTreeSet::new();
+        let mut unseen = vec![node];
         while let Some(node) = unseen.pop() {
             for edge in node.edges_in_place() {
                 self.budget.pay(4)?;
@@ -295,7 +296,8 @@ fn path_of(pair: &GoalPair<'_>, name: &str) -> String {
 
 /// The difference for a property that only the reader lists.
 fn added(pair: &GoalPair<'_>, name: &str, writers: &[Id]) -> FoundDifferences {
-    let (path, name) = (path_of(pair, name), quoted(name));
+    let path = path_of(pair, name);
+    let name = quoted(name);
     if is_open(&pair.writing.graph, writers.iter().copied()) {
         let words = format!(
             "the writer's schema doesn't list the property {name} but allows additional \
@@ -324,7 +326,8 @@ fn removed(pair: &GoalPair<'_>, name: &str, readers: &[Id]) -> FoundDifferences 
     } else {
         "list it there too, or set the subject's compatibilityPolicy to LENIENT"
     };
-    let (path, name) = (path_of(pair, name), quoted(name));
+    let path = path_of(pair, name);
+    let name = quoted(name);
     let (rule, cause) =
         if readers.iter().any(|id| pair.reading.graph.nodes[*id].kinds == Kinds::NONE) {
             ("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", "allows no additional properties")

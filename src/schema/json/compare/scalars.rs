@@ -129,7 +129,8 @@ impl<'a> Comparison<'a> {
 }
 
 fn types(pair: &GoalPair<'_>) -> FoundDifferences {
-    let (written, read) = (pair.goal.kinds, pair.reader.asserts.types);
+    let written = pair.goal.kinds;
+    let read = pair.reader.asserts.types;
     if written - read == Kinds::NONE {
         return FoundDifferences::default();
     }

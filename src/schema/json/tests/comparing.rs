@@ -32,7 +32,8 @@ fn bounds_may_widen_or_go() {
     assert_widens(json!({"multipleOf": 0.3}), json!({"multipleOf": 0.1}), "MULTIPLE_OF_CHANGED");
     assert_widens(json!({"uniqueItems": true}), json!({}), "UNIQUE_ITEMS_ADDED");
     assert_widens(json!({"pattern": "a"}), json!({}), "PATTERN_ADDED");
-    let (reader, writer) = (json!({"pattern": "a|b"}), json!({"pattern": "a"}));
+    let reader = json!({"pattern": "a|b"});
+    let writer = json!({"pattern": "a"});
     assert_eq!(rules(&reader, &writer, STRICT), ["PATTERN_CHANGED"]);
 }
 
@@ -51,9 +52,11 @@ fn types_enums_and_unions_may_grow() {
         let more = json!({union: [of("string"), of("array"), of("null")]});
         assert_widens(nullable, more, "SUM_TYPE_NARROWED");
     }
-    let (min, max) = (json!({"minimum": 1}), json!({"maximum": 5}));
+    let min = json!({"minimum": 1});
+    let max = json!({"maximum": 5});
     assert_widens(json!({"allOf": [min, max]}), json!({"allOf": [max]}), "MINIMUM_ADDED");
-    let (one, any) = (json!({"oneOf": [min, max]}), json!({"anyOf": [min, max]}));
+    let one = json!({"oneOf": [min, max]});
+    let any = json!({"anyOf": [min, max]});
     assert_widens(one, any, "COMBINED_TYPE_CHANGED");
 }
 
@@ -88,8 +91,10 @@ fn properties_come_and_go_as_the_content_model_allows() {
         }
         object
     };
-    let (open, closed) = (json!(true), json!(false));
-    let (texts, numbers) = (json!({"type": "string"}), json!({"type": "number"}));
+    let open = json!(true);
+    let closed = json!(false);
+    let texts = json!({"type": "string"});
+    let numbers = json!({"type": "number"});
     let to_open = "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL";
     let required_to_open = "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL";
     let required_to_closed = "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL";
@@ -115,7 +120,8 @@ fn properties_come_and_go_as_the_content_model_allows() {
         (&numbers, "absent", "optional", vec![to_partial], vec![]),
         (&numbers, "optional", "absent", vec![from_partial], vec![]),
     ] {
-        let (reader, writer) = (object(rest, reader), object(rest, writer));
+        let reader = object(rest, reader);
+        let writer = object(rest, writer);
         assert_eq!(rules(&reader, &writer, STRICT), strict, "{reader} reads {writer}");
         assert_eq!(rules(&reader, &writer, LENIENT), lenient, "{reader} reads {writer}");
     }
@@ -146,7 +152,8 @@ fn patterns_cover_properties() {
         object["additionalProperties"] = false.into();
         object
     };
-    let (text, number) = (json!({"type": "string"}), json!({"type": "number"}));
+    let text = json!({"type": "string"});
+    let number = json!({"type": "number"});
     let texts = closed(json!({}), json!({"^s_": text}));
     let removed = "ADDITIONAL_PROPERTIES_REMOVED";
     assert_widens(closed(json!({"s_a": text}), json!({})), texts.clone(), removed);
@@ -172,13 +179,15 @@ fn a_model_may_be_closed_over_its_parts() {
         json!({"$schema": DRAFT_2020, "$ref": "#/$defs/base", "unevaluatedProperties": false,
             "properties": {"total": {"type": "number"}}, "$defs": {"base": {"properties": base}}})
     };
-    let (old, new) = (order(json!({"id": {}})), order(json!({"id": {}, "at": {"type": "null"}})));
+    let old = order(json!({"id": {}}));
+    let new = order(json!({"id": {}, "at": {"type": "null"}}));
     assert_widens(old, new, "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL");
 }
 
 #[test]
 fn conditions_may_loosen() {
-    let (integer, number) = (json!({"type": "integer"}), json!({"type": "number"}));
+    let integer = json!({"type": "integer"});
+    let number = json!({"type": "number"});
     assert_widens(json!({"not": number}), json!({"not": integer}), "NOT_TYPE_EXTENDED");
     assert_widens(json!({"contains": integer}), json!({"contains": number}), "CONTAINS_NARROWED");
     let when = |then: &Value| json!({"if": {"minimum": 1}, "then": then});
@@ -216,7 +225,8 @@ fn a_failed_alternative_leaves_no_assumption_behind() {
             "b": {"properties": {"a": {"$ref": "#/definitions/a"}}},
         })
     };
-    let (a, b) = (json!({"$ref": "#/definitions/a"}), json!({"$ref": "#/definitions/b"}));
+    let a = json!({"$ref": "#/definitions/a"});
+    let b = json!({"$ref": "#/definitions/b"});
     let writer = json!({"properties": {"x": a, "y": b}, "definitions": definitions("number")});
     let properties = json!({"x": {"anyOf": [a, {}]}, "y": b});
     let reader = json!({"properties": properties, "definitions": definitions("integer")});

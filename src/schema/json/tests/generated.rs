@@ -97,7 +97,8 @@ fn changed(schema: &Value, which: Index, other: Option<Value>) -> Value {
         }
         found.extend(object.keys().map(|keyword| format!("{pointer}/{keyword}")));
     }
-    let (mut schema, mut found) = (schema.clone(), Vec::new());
+    let mut schema = schema.clone();
+    let mut found = Vec::new();
     subschemas(&schema, String::new(), &mut found);
     if let Some((pointer, keyword)) =
         found.get(which.index(found.len().max(1))).and_then(|path| path.rsplit_once('/'))

@@ -119,7 +119,8 @@ fn subschemas_that_double_at_each_level_end() {
     on_small_stack(|| {
         for keyword in ["allOf", "anyOf", "oneOf"] {
             let doubling = |last| chain(30, |next| json!({keyword: [next, next]}), last);
-            let (integer, number) = (json!({"type": "integer"}), json!({"type": "number"}));
+            let integer = json!({"type": "integer"});
+            let number = json!({"type": "number"});
             let schema = parse(&doubling(integer.clone()));
             assert!(!fits(&schema, &json!("a")));
             assert_eq!(fits(&schema, &json!(1)), keyword != "oneOf");

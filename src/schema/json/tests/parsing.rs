@@ -16,7 +16,8 @@ fn the_text_keeps_digits_and_the_order_of_keys() {
     let text = r#" { "title": "\u00e9\/ \"", "maximum": 1.10, "default": {"b": 1E3, "a": []},
         "const": 123456789012345678901234567890 } "#;
     let schema = JsonSchema::parse(text, &[]).unwrap();
-    let (title, large) = (r#""title":"é/ \"""#, r#""const":123456789012345678901234567890"#);
+    let title = r#""title":"é/ \"""#;
+    let large = r#""const":123456789012345678901234567890"#;
     let stored = format!(r#"{{{title},"maximum":1.10,"default":{{"b":1E3,"a":[]}},{large}}}"#);
     let sorted = format!(r#"{{{large},"default":{{"a":[],"b":1E3}},"maximum":1.10,{title}}}"#);
     assert_eq!(schema.stored_text(false), stored);

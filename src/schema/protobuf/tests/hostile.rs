@@ -52,7 +52,9 @@ fn deep_schemas_fit_the_stack_or_are_refused() {
         assert_refused(&in_base64(&file), "messages are nested");
 
         let option = |path: usize, depth: usize| {
-            let (path, open, close) = (".n".repeat(path), "n <".repeat(depth), ">".repeat(depth));
+            let path = ".n".repeat(path);
+            let open = "n <".repeat(depth);
+            let close = ">".repeat(depth);
             format!("{NESTED_OPTION} option (o){path} = {{ {open}{close} }};")
         };
         let deepest = schema(&option(7, BRACKETS_MAX - 1)).readable_text();

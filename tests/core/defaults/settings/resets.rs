@@ -43,7 +43,8 @@ fn aged(of_brokers: Options<'_>, of_topic: Options<'_>, days: u64) -> Cluster {
 
 #[test]
 fn a_reset_that_would_delete_records_is_refused_with_the_name_of_its_setting() {
-    let (forever, hold) = (("retention.ms", "-1"), ("hutong.retention.hold", "true"));
+    let forever = ("retention.ms", "-1");
+    let hold = ("hutong.retention.hold", "true");
     let compact = ("log.cleanup.policy", "compact");
     let cases: [(Options<'_>, Options<'_>, On<'_>, &str); 8] = [
         (&[], &[forever, ("segment.ms", "1000")], TOPIC, "retention.ms=-1"),

@@ -274,7 +274,8 @@ fn a_session_outlives_its_connection_but_not_a_restart() {
 fn a_full_cache_evicts_a_stale_session_or_an_old_and_smaller_one() {
     let rig = &mut Rig::with_partitions(4);
     rig.set_slots("2");
-    let (small, large) = (rig.open_session(1), rig.open_session(3));
+    let small = rig.open_session(1);
+    let large = rig.open_session(3);
     rig.run("wait 120000");
     assert_eq!(rig.open_session(4), 0, "both are young");
     rig.run("wait 1");
@@ -332,7 +333,8 @@ fn the_bytes_of_a_fetch_do_not_grow_with_its_idle_partitions() {
     // The bytes of a request and its response, for one record of 100 bytes.
     let bytes_of_a_fetch = |partitions: usize, has_session: bool| {
         let rig = &mut Rig::with_partitions(partitions);
-        let (topic, mut offsets) = (rig.node.cluster.topic_id("t"), first(partitions));
+        let topic = rig.node.cluster.topic_id("t");
+        let mut offsets = first(partitions);
         let id = rig.ask(BY_ID, &with_id(in_session(0, 0, &offsets), topic)).session_id;
         let bytes = |rig: &Rig| {
             let apis = rig.numbers().apis;

@@ -35,7 +35,9 @@ fn change(catalog: &mut Catalog, change: TrashChange) -> Result<(), CatalogError
 }
 
 fn create(catalog: &mut Catalog, number: u8, partitions: i32) -> Result<(), CatalogError> {
-    let (name, id, config) = (format!("t{number}"), id(number), Default::default());
+    let name = format!("t{number}");
+    let id = id(number);
+    let config = Default::default();
     let down = Some(Vec::new());
     apply(
         catalog,
@@ -86,7 +88,8 @@ fn a_purge_that_is_under_way_spares_a_restored_topic_and_one_whose_time_was_rais
     create(catalog, 1, 1).unwrap();
     let since = delete(catalog, 1);
     restore(catalog, 1);
-    let (later, ms) = (delete(catalog, 1), 86_400_000);
+    let later = delete(catalog, 1);
+    let ms = 86_400_000;
     let changes = vec![(TRASH_MS.to_owned(), ConfigChange::Set((2 * ms).to_string()))];
     apply(catalog, &Command::AlterBrokerConfig { changes, replace_all: false }).unwrap();
     for late in [

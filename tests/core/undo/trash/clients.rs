@@ -25,7 +25,8 @@ fn epoch(cluster: &mut Cluster) -> i32 {
 
 /// The end of an epoch, as a consumer asks for it before it goes on at its position.
 fn end_of(cluster: &mut Cluster, epoch: i32) -> i64 {
-    let (leader, mut request) = (cluster.leader_of(T), leader_epochs(&["t"]));
+    let leader = cluster.leader_of(T);
+    let mut request = leader_epochs(&["t"]);
     let asked = &mut request.topics[0].partitions[0];
     (asked.leader_epoch, asked.current_leader_epoch) = (epoch, -1);
     let answer = cluster.call(leader, 4, &request).topics.remove(0).partitions.remove(0);

@@ -51,7 +51,8 @@ pub struct Moment {
 /// A log can't be read or holds no values.
 pub fn read(args: &Plot) -> Result<(Vec<Run>, Vec<String>), Error> {
     if !args.labels.is_empty() && args.labels.len() != args.files.len() {
-        let (labels, files) = (args.labels.len(), args.files.len());
+        let labels = args.labels.len();
+        let files = args.files.len();
         return Err(Error::Labels { labels, files });
     }
     let mut runs = Vec::new();

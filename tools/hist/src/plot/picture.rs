@@ -163,7 +163,8 @@ fn times(area: &Area, runs: &[Run]) -> Drawn {
         }
     }
     // The legend of the three kinds of marks has a colour that no run has.
-    let (ink, words) = (FAINT.light(), font(13, FAINT, HPos::Left));
+    let ink = FAINT.light();
+    let words = font(13, FAINT, HPos::Left);
     for (name, x, width) in [("p50", RIGHT - 230, 1), ("p99", RIGHT - 156, 2)] {
         area.draw(&PathElement::new([(x, HEADING), (x + 24, HEADING)], ink.stroke_width(width)))?;
         area.draw_text(name, &words, (x + 30, HEADING))?;

@@ -236,7 +236,10 @@ impl Fields<'_> {
         };
         let mut columns = rest.splitn(4, ',').map(str::trim);
         let mut column = || columns.next().ok_or(shape);
-        let (start, length, max, encoded) = (column()?, column()?, column()?, column()?);
+        let start = column()?;
+        let length = column()?;
+        let max = column()?;
+        let encoded = column()?;
         Ok(Fields {
             tag,
             start: number(start, "start")?,

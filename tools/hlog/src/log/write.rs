@@ -134,7 +134,8 @@ impl<W: Write> LogWriter<W> {
             .serialize(histogram, &mut bytes)
             .map_err(|why| WriteError::Encode { path: self.path.clone(), why: why.to_string() })?;
         let max_column = histogram.max() as f64 / MAX_COLUMN_DIVISOR;
-        let (tag, encoded) = (tag.map(str::to_string), STANDARD.encode(bytes));
+        let tag = tag.map(str::to_string);
+        let encoded = STANDARD.encode(bytes);
         // `line` and `start` are not written.
         self.copy(&Interval { line: 0, tag, start: 0.0, offset, length, max_column, encoded })
     }
@@ -178,7 +179,8 @@ mod tests {
         log.comment("hutong-load produce\n[StartTime: not one").unwrap();
         let mut histogram = Histogram::new(3).unwrap();
         histogram.record(1_500_000).unwrap();
-        let (since, length) = (Duration::from_millis(1_500), Duration::from_secs(1));
+        let since = Duration::from_millis(1_500);
+        let length = Duration::from_secs(1);
         log.write(Some("produce"), since, length, &histogram).unwrap();
         log.write(None, since, length, &histogram).unwrap();
         let text = String::from_utf8(out).unwrap();

@@ -103,7 +103,8 @@ impl Reading {
     }
 
     fn is_over(&self, partition: u32) -> bool {
-        let (until, next) = (self.until.as_ref(), self.positions.next(partition));
+        let until = self.until.as_ref();
+        let next = self.positions.next(partition);
         until.zip(next).is_some_and(|(until, next)| next >= until[partition as usize])
     }
 }
@@ -231,10 +232,13 @@ impl Client for Consumer {
     }
 
     fn take(&mut self, from: &mut Connection, turn: &mut Turn<'_>) -> anyhow::Result<()> {
-        let (now, interval, mut has_moved) = (turn.now, &mut *turn.interval, false);
+        let now = turn.now;
+        let interval = &mut *turn.interval;
+        let mut has_moved = false;
         from.frames(|frame| {
             let asked = self.asked.take().context("it answered a request that was never sent")?;
-            let (mut got_records, mut is_denied) = (false, false);
+            let mut got_records = false;
+            let mut is_denied = false;
             self.expected = 0;
             let reading = self.reading.clone();
             let (correlation, error) =

@@ -59,7 +59,8 @@ pub struct E2eArgs {
 /// A message, if it couldn't begin.
 pub fn e2e(args: &E2eArgs) -> anyhow::Result<Summary> {
     check_record_bytes(args.send.record_bytes)?;
-    let (target, send) = (&args.target, &args.send);
+    let target = &args.target;
+    let send = &args.send;
     let topic = target.place.bootstrap.topic(&target.topic, args.login.login()?);
     let mut place = RunEnvironment::prepare(&target.place, &args.report.output)?;
     let leaders = Leaders::prepare(topic, Some(args.created))?;

@@ -74,7 +74,9 @@ pub fn commits(args: &CommitsArgs) -> anyhow::Result<()> {
             turns.push((ids.iter().map(|id| template(id)).collect::<anyhow::Result<_>>()?, 0));
         }
     }
-    let (mut offset, mut answered, mut expected) = (0i64, 0u64, Vec::new());
+    let mut offset = 0i64;
+    let mut answered = 0u64;
+    let mut expected = Vec::new();
     let mut due = vec![args.window; turns.len()];
     let cpu = Cpu::begin(args.pid)?;
     let began = Instant::now();

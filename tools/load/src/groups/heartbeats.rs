@@ -143,7 +143,8 @@ fn stay(
     args: &HeartbeatsArgs,
 ) -> anyhow::Result<String> {
     let mut times = histogram();
-    let (mut sent, mut late) = (0u64, 0u64);
+    let mut sent = 0u64;
+    let mut late = 0u64;
     let cpu = Cpu::begin(args.pid)?;
     let began = Instant::now();
     let count = members.len() as f64;

@@ -45,8 +45,8 @@ fn groups(
 ) -> anyhow::Result<Vec<(Endpoint, Vec<String>)>> {
     let topic = bootstrap.topic(TOPIC, login.clone());
     topic.prepare(Some(NewTopicArgs { partitions: None, replication: -1 }))?;
-    let (mut cluster, retry_timeout) =
-        (topic.reach()?, RetryTimeout::new(SERVED_TIMEOUT, Arc::default(), |_| ()));
+    let mut cluster = topic.reach()?;
+    let retry_timeout = RetryTimeout::new(SERVED_TIMEOUT, Arc::default(), |_| ());
     let all: Vec<String> = (0..count).map(|number| format!("{name}-{number}")).collect();
     let mut by_broker: BTreeMap<i32, Vec<String>> = BTreeMap::new();
     for some in all.chunks(FOUND_AT_ONCE) {

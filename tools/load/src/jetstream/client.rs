@@ -89,7 +89,8 @@ impl Client for Publisher {
 
     fn take(&mut self, from: &mut Connection, turn: &mut Turn<'_>) -> anyhow::Result<()> {
         let Turn { now, window, interval, .. } = turn;
-        let (mut pings, mut alike) = (0, Alike::new(Kind::Produce, *now));
+        let mut pings = 0;
+        let mut alike = Alike::new(Kind::Produce, *now);
         let flow = Flow {
             requests: 1,
             batches: 1,

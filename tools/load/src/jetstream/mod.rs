@@ -121,7 +121,8 @@ fn create_stream(server: &Endpoint, name: &str) -> anyhow::Result<()> {
     let mut stream = dial(server, ANSWER_TIMEOUT)?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     let config = serde_json::json!({ "name": name, "subjects": [name], "storage": "file" });
-    let (mut request, mut heard) = (Vec::new(), Vec::new());
+    let mut request = Vec::new();
+    let mut heard = Vec::new();
     wire::put_greeting(&mut request, INBOX);
     let subject = format!("$JS.API.STREAM.CREATE.{name}");
     wire::put_message(&mut request, &subject, INBOX, 0, config.to_string().as_bytes());
@@ -167,7 +168,8 @@ mod tests {
         let mut out = stream.try_clone()?;
         let mut input = BufReader::new(stream);
         out.write_all(b"INFO {\"jetstream\":true}\r\nPING\r\n")?;
-        let (mut line, mut stored) = (String::new(), 0);
+        let mut line = String::new();
+        let mut stored = 0;
         while input.read_line(&mut line)? > 0 {
             let words: Vec<&str> = line.split_whitespace().collect();
             if let ["PUB", _, reply, bytes] = words[..] {
@@ -200,7 +202,8 @@ mod tests {
         let Command::Jetstream(args) = cli.command else { panic!("another command") };
         let summary = jetstream(&args).unwrap();
         assert!(summary.failures.is_empty(), "{:?}", summary.failures);
-        let (produced, latency) = (summary.produced.unwrap(), &summary.latency["produce"]);
+        let produced = summary.produced.unwrap();
+        let latency = &summary.latency["produce"];
         assert!(produced.requests > 10 && latency.count >= produced.requests);
         assert_eq!(produced.bytes, produced.requests * 100);
         assert!(summary.errors["refused"] * 10 > produced.requests / 2);

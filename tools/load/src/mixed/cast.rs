@@ -32,7 +32,8 @@ impl Cast {
     /// A message, if a broker can't be asked or the batches can't be made.
     pub fn new(args: &MixedArgs, workload: &Workload, topics: &[Topic]) -> anyhow::Result<Cast> {
         let subscriptions = workload.subscriptions() as u64;
-        let (mut backlog, mut partitions) = (0, 0);
+        let mut backlog = 0;
+        let mut partitions = 0;
         let mut behind = Vec::new();
         for topic in topics {
             let ends = topic.leaders.offsets(End::End)?;
@@ -43,8 +44,11 @@ impl Cast {
             behind.push(here);
         }
         let drain = (backlog > 0).then(|| Drain::new(partitions * subscriptions));
-        let (send, run) = (send_args(args, workload), fastrand::u64(..));
-        let (mut clients, mut producers, mut journeys) = (Vec::new(), Vec::new(), Vec::new());
+        let send = send_args(args, workload);
+        let run = fastrand::u64(..);
+        let mut clients = Vec::new();
+        let mut producers = Vec::new();
+        let mut journeys = Vec::new();
         for (topic, behind) in topics.iter().zip(&behind) {
             let journey = Journey::new(run, subscriptions, drain.clone());
             let sending = Sending::new(&send, &topic.leaders, Codec::None)?;

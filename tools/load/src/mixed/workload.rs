@@ -180,7 +180,8 @@ mod tests {
                     consumers_per_subscription = 3";
         let theirs = "partitionsPerTopic = 16\nproducerRate = 500\nconsumerBacklogSizeGB = 0.5\n\
                       keyDistributor = \"KEY_ROUND_ROBIN\"\nconsumerPerSubscription = 3";
-        let (ours, theirs) = (Workload::parse(ours).unwrap(), Workload::parse(theirs).unwrap());
+        let ours = Workload::parse(ours).unwrap();
+        let theirs = Workload::parse(theirs).unwrap();
         assert_eq!(format!("{ours:?}"), format!("{theirs:?}"));
         assert_eq!(ours.backlog_bytes(), 500_000_000);
         assert_eq!(ours.request_rate(), Some(500.0));

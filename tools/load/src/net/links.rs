@@ -84,7 +84,8 @@ impl Links {
     /// # Errors
     /// A message that names the broker.
     pub fn connect(&mut self, at: &Endpoint) -> anyhow::Result<usize> {
-        let (connection, number) = (open(at, &self.login)?, self.add(at));
+        let connection = open(at, &self.login)?;
+        let number = self.add(at);
         self.poller.add(connection.socket(), number).context("can't watch sockets")?;
         self.links[number].state = State::Up { connection, watched_for_writing: false };
         Ok(number)
@@ -248,7 +249,8 @@ fn send(connection: &mut Connection) -> io::Result<bool> {
 
 fn dial(at: &Endpoint, login: &Login, now: Instant) -> State {
     let (dialed, result) = channel();
-    let (at, login) = (at.clone(), login.clone());
+    let at = at.clone();
+    let login = login.clone();
     let dialer = thread::Builder::new().name("dialer".into()).spawn(move || {
         let connection = open(&at, &login).and_then(|connection| {
             ensure!(!is_to_itself(connection.socket()), "nobody listens at {at}");

@@ -134,9 +134,11 @@ impl Producer {
     fn answered(&mut self, answer: Answer) -> anyhow::Result<(u64, u64)> {
         let sent =
             self.in_flight.front_mut().context("it answered a request that was never sent")?;
-        let (got, next) = (answer.correlation_id, self.next_answer);
+        let got = answer.correlation_id;
+        let next = self.next_answer;
         ensure!(got == next, "it answered request {got} before request {next}");
-        let (due, bytes) = (sent.due, u64::from(sent.bytes));
+        let due = sent.due;
+        let bytes = u64::from(sent.bytes);
         sent.count -= 1;
         if sent.count == 0 {
             self.in_flight.pop_front();
@@ -152,7 +154,8 @@ impl Client for Producer {
     }
 
     fn fill(&mut self, to: &mut Connection, turn: &mut Turn<'_>) {
-        let (sending, window) = (&*self.sending, &mut *turn.window);
+        let sending = &*self.sending;
+        let window = &mut *turn.window;
         if turn.ending || self.is_done() {
             return;
         }

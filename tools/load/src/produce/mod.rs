@@ -51,7 +51,8 @@ pub fn produce(args: &ProduceArgs) -> anyhow::Result<Summary> {
     let topic = target.place.bootstrap.topic(&target.topic, args.login.login()?);
     let mut place = RunEnvironment::prepare(&target.place, &args.report.output)?;
     let leaders = Leaders::prepare(topic, Some(args.created))?;
-    let (clients, pace) = (at_least_one_each(target.connections, &leaders), args.send.pace());
+    let clients = at_least_one_each(target.connections, &leaders);
+    let pace = args.send.pace();
     let producers = Sending::new(&args.send, &leaders, args.compression)?.producers(clients, pace);
     let mut settings = args.send.settings();
     settings["compression"] = format!("{:?}", args.compression).to_lowercase().into();

@@ -66,7 +66,8 @@ pub fn deliveries(args: &DeliveriesArgs) -> Result<()> {
     let topic = &args.bootstrap.topic(&args.topic, args.login.login()?);
     topic.prepare(Some(NewTopicArgs { partitions: Some(1), replication: -1 }))?;
     let first = topic.offsets(&mut topic.reach()?, 1, End::End)?[0];
-    let ((arrive, arrivals), stop) = (channel(), &AtomicBool::new(false));
+    let (arrive, arrivals) = channel();
+    let stop = &AtomicBool::new(false);
     let arrive = &|offset: i64| _ = (offset >= first).then(|| arrive.send((offset - first, now())));
     thread::scope(|scope| {
         let consumer = scope.spawn(|| match args.ordinary {
@@ -104,7 +105,8 @@ fn measure(
         thread::sleep(next.saturating_sub(began.elapsed()));
         due.push(send(&mut leader, topic, args.delay.map(|it| it.mul_f64(fastrand::f64())))?);
     }
-    let (mut late, timeout) = (Vec::new(), args.delay.unwrap_or_default() + FIRST_RECORD_TIMEOUT);
+    let mut late = Vec::new();
+    let timeout = args.delay.unwrap_or_default() + FIRST_RECORD_TIMEOUT;
     for _ in 1..due.len() {
         let (number, at) = arrivals.recv_timeout(timeout).context("a record isn't delivered")?;
         let due = due.get(number as usize).context("somebody else writes to the topic")?;
@@ -129,8 +131,8 @@ fn send(
     topic: &TopicProduceData,
     delay: Option<Duration>,
 ) -> Result<Duration> {
-    let (sent_at, record) =
-        (now(), NewRecord { key: None, value: Some(&[0; 100]), timestamp_delta_ms: 0 });
+    let sent_at = now();
+    let record = NewRecord { key: None, value: Some(&[0; 100]), timestamp_delta_ms: 0 };
     let due_ms = delay.map(|delay| (sent_at + delay).as_millis() as u64);
     let headers = Vec::from_iter(due_ms.map(|ms| (DELIVER_AT.into(), Some(ms.to_string().into()))));
     let records = [(record, &headers[..])].into_iter();
@@ -146,7 +148,8 @@ fn send(
 }
 
 fn read(topic: &Topic, mut next: i64, arrive: impl Fn(i64), stop: &AtomicBool) -> Result<()> {
-    let (mut leader, wait) = (leader(topic)?, Duration::from_millis(100));
+    let mut leader = leader(topic)?;
+    let wait = Duration::from_millis(100);
     let options = FetchOptions { wait, bytes: 1 << 20, committed_only: false, is_delayed: true };
     while !stop.load(Relaxed) {
         for fetched in fetch(&mut leader, &topic.name, &[(0, next)], options)? {

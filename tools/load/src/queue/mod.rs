@@ -115,7 +115,8 @@ pub fn scattered(offset: i64) -> u64 {
 /// Runs the command, and prints its result.
 pub fn queue(args: &QueueArgs) -> Result<()> {
     let topic = &args.bootstrap.topic(&args.topic, args.login.login()?);
-    let (partitions, cluster) = (topic.prepare(None)?.partitions(), &mut topic.reach()?);
+    let partitions = topic.prepare(None)?.partitions();
+    let cluster = &mut topic.reach()?;
     let [first, end] = [End::Start, End::End].map(|end| topic.offsets(cluster, partitions, end));
     let records = (end?.iter().sum::<i64>() - first?.iter().sum::<i64>()) as u64;
     ensure!(records > 0, "topic {} has no records: run 'hutong-load produce' first", args.topic);
@@ -126,7 +127,8 @@ pub fn queue(args: &QueueArgs) -> Result<()> {
     }
     let records = records * args.groups as u64;
 
-    let (accepted, stop) = (&AtomicU64::new(0), &AtomicBool::new(false));
+    let accepted = &AtomicU64::new(0);
+    let stop = &AtomicBool::new(false);
     let fails =
         |offset| args.retry_one_in.is_some_and(|n| scattered(offset).is_multiple_of(n as u64));
     let judge = &|offset, delivery| {
@@ -138,7 +140,8 @@ pub fn queue(args: &QueueArgs) -> Result<()> {
             round.verdicts.iter().filter(|it| round.is_confirmed && it.1 == Verdict::Accept);
         accepted.fetch_add(ended.count() as u64, Relaxed);
     };
-    let (fetch_records, start) = (args.fetch_records, &Barrier::new(args.consumers));
+    let fetch_records = args.fetch_records;
+    let start = &Barrier::new(args.consumers);
     thread::scope(|scope| {
         let workers = groups.iter().cycle().zip(0..args.consumers).map(|(group, number)| {
             let work = Work { topic, group, fetch_records, judge, tell, stop };
@@ -156,11 +159,14 @@ pub fn queue(args: &QueueArgs) -> Result<()> {
             let cpu = args.broker_pid.map(cpu_of).transpose()?;
             anyhow::Ok((accepted.load(Relaxed), Instant::now(), cpu))
         };
-        let (begun, ended) = (look(1, FIRST_RECORD_TIMEOUT), look(records, args.duration));
+        let begun = look(1, FIRST_RECORD_TIMEOUT);
+        let ended = look(records, args.duration);
         stop.store(true, Relaxed);
         workers.into_iter().try_for_each(|worker| worker.join().expect("it doesn't panic"))?;
-        let (begun, ended) = (begun?, ended?);
-        let (done, took) = (ended.0 - begun.0, ended.1 - begun.1);
+        let begun = begun?;
+        let ended = ended?;
+        let done = ended.0 - begun.0;
+        let took = ended.1 - begun.1;
         ensure!(done > 0, "too few records were accepted to measure anything");
         show(args, done, took, begun.2.zip(ended.2).map(|(before, after)| after - before));
         Ok(())
@@ -168,7 +174,8 @@ pub fn queue(args: &QueueArgs) -> Result<()> {
 }
 
 fn show(args: &QueueArgs, records: u64, took: Duration, cpu: Option<Duration>) {
-    let (seconds, cpu) = (took.as_secs_f64(), cpu.map(|cpu| cpu.as_secs_f64()));
+    let seconds = took.as_secs_f64();
+    let cpu = cpu.map(|cpu| cpu.as_secs_f64());
     if args.json {
         return println!(
             "{:#}",

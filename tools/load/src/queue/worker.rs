@@ -49,7 +49,8 @@ impl Work<'_> {
     /// # Errors
     /// A refusal that won't pass.
     pub fn run(&self, number: usize, joined: impl FnOnce()) -> Result<()> {
-        let (mut member, mut cluster) = (QueueConsumer::new(self.group, &self.topic.name), None);
+        let mut member = QueueConsumer::new(self.group, &self.topic.name);
+        let mut cluster = None;
         if let (Ok(member), Ok(mut reached)) = (&mut member, self.topic.reach()) {
             let until = Instant::now() + JOIN_TIMEOUT;
             while member.assigned.1.is_empty()
@@ -89,7 +90,8 @@ impl Work<'_> {
             ShareSession::new(cluster.dialer(leader)?.open()?, member.group, &member.id);
         let size = (self.fetch_records, FETCH_BYTES);
         // As Java's consumer does, a worker sends its verdicts with the next fetch.
-        let (mut held, mut verdicts) = (None, Vec::new());
+        let mut held = None;
+        let mut verdicts = Vec::new();
         for fetches in 0.. {
             let asked_at = Instant::now();
             let fetched =

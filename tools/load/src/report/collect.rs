@@ -46,7 +46,8 @@ pub fn collect(run: Run) -> Summary {
         failures: Vec::new(),
         show: stderr().is_terminal(),
     };
-    let (mut done, mut sent_until) = (0, 0);
+    let mut done = 0;
+    let mut sent_until = 0;
     while done < workers {
         // The workers hold the senders. An error means that they are gone without a final report.
         match inbox.recv() {
@@ -151,7 +152,8 @@ impl Collector {
         for kind in Kind::ALL {
             if let Some(histogram) = sum.latency(kind) {
                 let shown = Percentiles::of(histogram);
-                let (p50, p99) = (duration(shown.p50), duration(shown.p99));
+                let p50 = duration(shown.p50);
+                let p99 = duration(shown.p99);
                 line.push_str(&format!("  {} p50 {p50} p99 {p99}", kind.tag()));
             }
         }

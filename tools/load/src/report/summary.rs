@@ -225,7 +225,8 @@ impl Summary {
         if measured_nanos == 0 {
             return Some("it ended before the warm-up was over: nothing was measured".into());
         }
-        let (wanted, flow) = (self.description.rate?, self.produced?);
+        let wanted = self.description.rate?;
+        let flow = self.produced?;
         // A Poisson process is uneven by itself, so some deviation is allowed.
         let requests = wanted * self.seconds;
         let missed = requests - flow.requests_per_second * self.seconds;

@@ -38,7 +38,8 @@ impl fmt::Display for Summary {
             )?;
         }
         if let Some(ended) = &self.transactions {
-            let (all, aborted) = (count(ended.committed + ended.aborted), count(ended.aborted));
+            let all = count(ended.committed + ended.aborted);
+            let aborted = count(ended.aborted);
             let rate = count(ended.per_second as u64);
             writeln!(f, "ended    {all:>14} transactions {rate:>8}/s  {aborted:>14} aborted")?;
         }

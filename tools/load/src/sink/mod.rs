@@ -140,7 +140,8 @@ impl Sink {
         };
         self.offset += 1;
         let parts = request.check().map_err(|_| Unknown)?;
-        let (version, correlation) = (header.api_version, header.correlation_id);
+        let version = header.api_version;
+        let correlation = header.correlation_id;
         // Each partition is written as a topic of its own. Clients accept that, and the request
         // needn't be read twice.
         let mut encoder = ProduceResponseEncoder::begin(out, version, correlation, parts);

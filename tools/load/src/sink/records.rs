@@ -48,7 +48,8 @@ impl Records {
         request: &FetchRequest,
         parts: &mut Vec<ResponseSlice>,
     ) {
-        let (version, correlation) = (header.api_version, header.correlation_id);
+        let version = header.api_version;
+        let correlation = header.correlation_id;
         let topics = request.topics.len();
         let mut encoder =
             FetchResponseEncoder::begin(version, correlation, 0, ErrorCode::NONE, 0, topics);

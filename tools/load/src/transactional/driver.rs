@@ -97,7 +97,8 @@ impl Driver {
         application: &mut impl Application,
         mut timeout: Duration,
     ) -> anyhow::Result<()> {
-        let (now, routes) = (Instant::now(), self.calls.leaders.routes());
+        let now = Instant::now();
+        let routes = self.calls.leaders.routes();
         while let Some(&Reverse((until, number))) = self.paused.peek()
             && until <= now
         {

@@ -90,7 +90,8 @@ impl Producer {
         fields[10..14].copy_from_slice(&next.to_be_bytes());
         *next = next.wrapping_add(records) & i32::MAX;
         update_crc(&mut bytes);
-        let (records, bytes) = (records as u32, bytes.into());
+        let records = records as u32;
+        let bytes = bytes.into();
         Batch { partition, offset: None, is_acknowledged: false, records, bytes }
     }
 

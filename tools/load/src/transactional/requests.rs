@@ -67,7 +67,8 @@ impl Ask {
         settings: &Settings,
         batches: impl Iterator<Item = &'a Batch>,
     ) -> anyhow::Result<()> {
-        let (version, id) = (self.version(who.version), who.id.clone());
+        let version = self.version(who.version);
+        let id = who.id.clone();
         let millis = |time: std::time::Duration| time.as_millis().try_into().unwrap_or(i32::MAX);
         match self {
             Ask::Find => {

@@ -36,7 +36,8 @@ pub fn transactions(args: &TransactionsArgs) -> anyhow::Result<Summary> {
     let shared = Arc::new(share(args, topic, &place)?);
     let workers = (0..args.threads()).map(|number| Worker::prepare(number, &shared));
     let workers = workers.collect::<anyhow::Result<Vec<Worker>>>()?;
-    let (clock, report) = (Clock::start(), &args.report);
+    let clock = Clock::start();
+    let report = &args.report;
     let span = Span::new(0, report.warmup, report.duration, report.output.interval);
     let log = place.begin_log(report.warmup)?;
     let (reports, inbox) = channel();
@@ -77,7 +78,8 @@ fn share(args: &TransactionsArgs, topic: Topic, place: &RunEnvironment) -> anyho
 }
 
 fn describe(shared: &Shared) -> Description {
-    let (args, version) = (&shared.args, shared.version as u8);
+    let args = &shared.args;
+    let version = shared.version as u8;
     let connections = args.connections() * shared.leaders.routes().brokers().len();
     let plural = |n: usize, one: &str| format!("{n} {one}{}", if n == 1 { "" } else { "s" });
     Description {

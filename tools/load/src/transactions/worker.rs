@@ -103,7 +103,8 @@ impl Worker {
         let goes_on = |result: &anyhow::Result<()>| result.is_ok() && !stop.load(Ordering::Relaxed);
         self.driver.wake();
         // Each producer runs at least one transaction, however late this thread has started.
-        let (mut end, mut result) = (0, self.driver.turn(&mut self.load, timeout));
+        let mut end = 0;
+        let mut result = self.driver.turn(&mut self.load, timeout);
         while goes_on(&result) && end < span.end() {
             end = span.interval_end(end);
             while goes_on(&result) && clock.nanos() < end {
@@ -153,7 +154,8 @@ impl Application for Load {
         result: Result<(), Failure>,
     ) -> anyhow::Result<Call> {
         result.map_err(|failure| failure.fatal(producer))?;
-        let (now, it) = (self.clock.nanos(), &mut self.loops[number]);
+        let now = self.clock.nanos();
+        let it = &mut self.loops[number];
         match last {
             Call::Rest if it.partitions.is_empty() => return Ok(Call::Init),
             Call::Init => {
@@ -191,8 +193,10 @@ fn choose_partitions(
     number: usize,
     producer: &Producer,
 ) -> anyhow::Result<Vec<u32>> {
-    let (routes, wanted) = (shared.leaders.routes(), shared.args.transaction_partitions);
-    let (all, avoids) = (routes.partitions(), shared.args.avoid_coordinator);
+    let routes = shared.leaders.routes();
+    let wanted = shared.args.transaction_partitions;
+    let all = routes.partitions();
+    let avoids = shared.args.avoid_coordinator;
     let in_turn = (0..all).map(|step| ((number * wanted + step) % all) as u32);
     let allowed = in_turn.filter(|&it| !avoids || routes.leader(it) != producer.coordinator());
     let chosen: Vec<u32> = allowed.take(wanted).collect();

@@ -37,7 +37,8 @@ impl Told {
                 told.given_out = write.sequences().end;
                 match (outcome, write.offset) {
                     (Outcome::Committed, Some(offset)) => {
-                        let (sequence, count) = (write.sequence, write.count.into());
+                        let sequence = write.sequence;
+                        let count = write.count.into();
                         told.acked.push(Run { producer: 0, sequence, offset, count });
                     }
                     (Outcome::Committed, None) => told.acked_somewhere.insert(write.sequences()),

@@ -114,7 +114,8 @@ impl Running {
     fn begin(args: VerifyArgs, login: Login, stop: Arc<AtomicBool>) -> anyhow::Result<Running> {
         args.validate()?;
         let progress = Arc::new(Progress::default());
-        let (of_run, stop_run) = (progress.clone(), stop.clone());
+        let of_run = progress.clone();
+        let stop_run = stop.clone();
         let thread = thread::Builder::new()
             .name("verify".into())
             .spawn(move || {

@@ -162,7 +162,8 @@ impl Outbox {
         if self.recovering || self.not_before.is_some_and(|moment| now < moment) {
             return None;
         }
-        let (producer_id, epoch) = (self.producer_id, self.epoch);
+        let producer_id = self.producer_id;
+        let epoch = self.epoch;
         let batch = self.batches.iter_mut().find(|batch| batch.state == State::Waiting)?;
         batch.state = State::InFlight;
         batch.sends += 1;

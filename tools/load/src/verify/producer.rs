@@ -94,7 +94,8 @@ impl Producer {
     /// The system can't wait for sockets, or the broker refuses the login or the right to write.
     pub fn run(mut self) -> anyhow::Result<Vec<Told>> {
         loop {
-            let (now, sending) = (Instant::now(), !self.plan.is_over());
+            let now = Instant::now();
+            let sending = !self.plan.is_over();
             if !sending && self.outboxes.iter().all(|outbox| outbox.open() == 0) {
                 break;
             }
@@ -108,7 +109,8 @@ impl Producer {
     fn fill(&mut self, sending: bool, now: Instant) {
         self.allow(now);
         let routes = self.plan.leaders.routes();
-        let (count, first) = (self.outboxes.len(), self.first);
+        let count = self.outboxes.len();
+        let first = self.first;
         for partition in (0..count).map(|number| (number + first) % count) {
             let records = self.plan.args.batch_records as f64;
             let window = self.outboxes[partition].window(self.plan.args.in_flight);
@@ -170,7 +172,8 @@ impl Producer {
     fn turn(&mut self) -> anyhow::Result<()> {
         let Plan { args, leaders, progress, rate, .. } = &self.plan;
         let wait = if rate.is_some() { PACED_WAIT } else { IDLE_WAIT };
-        let (mut acknowledged, mut is_denied) = (0, false);
+        let mut acknowledged = 0;
+        let mut is_denied = false;
         let lost = self.calls.turn(wait, |&Request { partition, first }, frame| {
             let answer = self.requests.read(frame)?;
             ensure!(answer.partition == partition as i32, "it answered for another partition");

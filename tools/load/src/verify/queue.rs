@@ -159,7 +159,8 @@ pub fn beside(
     let starts = set_up(args, topic, group, letters)?;
     let partitions = starts.len();
     let fates = Fates { starts, highest: args.ordered.then(BTreeMap::new), ..Fates::default() };
-    let (fates, stop) = (Mutex::new(fates), &AtomicBool::new(false));
+    let fates = Mutex::new(fates);
+    let stop = &AtomicBool::new(false);
     let tell = &|round| fates.lock().expect("nothing panics").note(round);
     let work = &Work { topic, group, fetch_records: 50, judge: &verdict, tell, stop };
     let (report, drained) = thread::scope(|scope| {
@@ -170,7 +171,8 @@ pub fn beside(
         workers.into_iter().try_for_each(|worker| worker.join().expect("it doesn't panic"))?;
         anyhow::Ok((report?, drained))
     })?;
-    let (mut report, mut fates) = (report, fates.into_inner().expect("nothing panics"));
+    let mut report = report;
+    let mut fates = fates.into_inner().expect("nothing panics");
     match drained.expect("there is a report") {
         Ok(ends) => {
             for (partition, offset) in patiently(|| read_letters(letters))? {
@@ -209,7 +211,8 @@ fn set_up(args: &VerifyArgs, topic: &Topic, group: &str, letters: &Topic) -> Res
 /// Waits until the group has passed the ends of all partitions, and returns these.
 fn drain(topic: &Topic, group: &str, partitions: usize, patience: Duration) -> Result<Vec<i64>> {
     let ends = patiently(|| topic.offsets(&mut topic.reach()?, partitions, End::End))?;
-    let (mut least, mut since) = (i64::MAX, Instant::now());
+    let mut least = i64::MAX;
+    let mut since = Instant::now();
     while least > 0 {
         let all = patiently(|| queues(&mut topic.reach()?, group))?;
         let left = ends.iter().sum::<i64>() - all.values().filter_map(|it| it.start).sum::<i64>();
@@ -224,7 +227,8 @@ fn drain(topic: &Topic, group: &str, partitions: usize, patience: Duration) -> R
 
 /// The partition and the offset that each letter names.
 fn read_letters(letters: &Topic) -> Result<Vec<(i32, i64)>> {
-    let (cluster, mut found) = (&mut letters.reach()?, Vec::new());
+    let cluster = &mut letters.reach()?;
+    let mut found = Vec::new();
     let leaders = PartitionLeaders::ask(cluster, &letters.name, false)?;
     let options = FetchOptions {
         wait: Duration::ZERO,
@@ -233,7 +237,8 @@ fn read_letters(letters: &Topic) -> Result<Vec<(i32, i64)>> {
         is_delayed: false,
     };
     for partition in 0..leaders.count() {
-        let (mut next, mut end) = (0, i64::MAX);
+        let mut next = 0;
+        let mut end = i64::MAX;
         while next < end {
             let leader = cluster.broker(leaders.of(partition)?)?;
             let fetched = fetch(leader, &letters.name, &[(partition, next)], options)?.pop();

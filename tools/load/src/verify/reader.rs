@@ -141,9 +141,11 @@ impl Reader {
         let routes = self.calls.leaders.routes();
         let mut wanted: BTreeMap<usize, Vec<(u32, i64)>> = BTreeMap::new();
         let count = self.log.views.len();
-        let (mut first, mut is_cut) = (0, false);
+        let mut first = 0;
+        let mut is_cut = false;
         for number in (0..count).map(|number| (number + self.first) % count) {
-            let (view, end) = (&self.log.views[number], self.log.ends[number]);
+            let view = &self.log.views[number];
+            let end = self.log.ends[number];
             let Some(leader) = routes.leader(number as u32) else {
                 self.calls.leaders.are_stale();
                 continue;
@@ -266,7 +268,8 @@ fn read_batch(
             }
             Value::Damaged => {}
             Value::Ours(stamp) => {
-                let (producer, sequence) = (stamp.producer, stamp.sequence);
+                let producer = stamp.producer;
+                let sequence = stamp.sequence;
                 let record = Run { producer, sequence, offset, count: 1 };
                 if is_asked_for {
                     view.records.push(record);
@@ -331,10 +334,12 @@ mod tests {
 
     #[test]
     fn a_listed_transaction_is_hidden_from_its_first_offset_to_its_abort_marker() {
-        let (abort, commit) = (Some(0), Some(1));
+        let abort = Some(0);
+        let commit = Some(1);
         let log = [(7, None), (7, commit), (7, None), (8, None), (7, abort), (7, None), (9, None)];
         let log = (0..).zip(log).flat_map(|(offset, (id, marker))| of_producer(id, offset, marker));
-        let (log, aborted) = (log.collect::<Vec<u8>>(), [9, 6, 7, 2].map(i64::to_be_bytes));
+        let log = log.collect::<Vec<u8>>();
+        let aborted = [9, 6, 7, 2].map(i64::to_be_bytes);
         let part = Part { aborted: aborted.as_flattened(), ..part(&log) };
         let mut view = View::default();
         read_records(&mut view, part, RUN, 0, &Undecided::default());
@@ -343,7 +348,8 @@ mod tests {
 
     #[test]
     fn records_of_an_open_transaction_are_noticed() {
-        let (mut view, undecided) = (View::default(), Undecided::new(2, 3));
+        let mut view = View::default();
+        let undecided = Undecided::new(2, 3);
         undecided.release(1, &[Write { partition: 2, sequence: 0, count: 3, offset: None }]);
         read_records(&mut view, part(&records(0, 5, 10, RUN)), RUN, 0, &undecided);
         assert!(view.early.iter().eq([Run { producer: 1, sequence: 3, offset: 13, count: 2 }]));

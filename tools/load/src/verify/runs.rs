@@ -146,7 +146,8 @@ pub struct Ranges {
 impl Ranges {
     /// Adds a range. It may overlap with others.
     pub fn insert(&mut self, range: Range<u64>) {
-        let (mut start, mut end) = (range.start, range.end);
+        let mut start = range.start;
+        let mut end = range.end;
         if start >= end {
             return;
         }
@@ -220,10 +221,12 @@ mod tests {
     fn runs_come_back_as_they_went_in() {
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..200 {
-            let (mut runs, mut plain) = (Runs::default(), Vec::new());
+            let mut runs = Runs::default();
+            let mut plain = Vec::new();
             for _ in 0..random.usize(0..50) {
                 let bits = random.u32(1..50);
-                let (sequence, offset) = (random.u64(0..1 << bits), random.i64(0..1 << bits));
+                let sequence = random.u64(0..1 << bits);
+                let offset = random.i64(0..1 << bits);
                 let next = run(random.u32(0..4), sequence, offset, random.u64(1..500));
                 runs.push(next);
                 plain.push(next);
@@ -257,7 +260,8 @@ mod tests {
     fn ranges_are_what_a_set_is() {
         let mut random = fastrand::Rng::with_seed(2);
         for _ in 0..300 {
-            let (mut ranges, mut set) = (Ranges::default(), std::collections::BTreeSet::new());
+            let mut ranges = Ranges::default();
+            let mut set = std::collections::BTreeSet::new();
             for _ in 0..random.usize(0..20) {
                 let start = random.u64(0..60);
                 let range = start..start + random.u64(0..8);

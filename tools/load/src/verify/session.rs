@@ -244,7 +244,8 @@ impl<'a> Session<'a> {
         stop_sending: &Arc<AtomicBool>,
     ) -> Started<Vec<View>> {
         let mut reader = self.reader(begins, vec![i64::MAX; self.leaders.partitions])?;
-        let (stop, progress) = (stop.clone(), self.progress.clone());
+        let stop = stop.clone();
+        let progress = self.progress.clone();
         spawn("consumer".into(), stop_sending, move || {
             while !stop.load(Ordering::Relaxed) {
                 progress.consumed(reader.turn()?);
@@ -254,7 +255,8 @@ impl<'a> Session<'a> {
     }
 
     fn reader(&self, begins: &[i64], ends: Vec<i64>) -> anyhow::Result<Reader> {
-        let (timeout, undecided) = (self.args.request_timeout, self.undecided.clone());
+        let timeout = self.args.request_timeout;
+        let undecided = self.undecided.clone();
         Reader::new(self.run, self.leaders.clone(), timeout, begins, ends, undecided)
     }
 

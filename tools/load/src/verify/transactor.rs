@@ -86,8 +86,8 @@ impl Transactor {
 
     fn send(&mut self, producer: &mut Producer) -> Call {
         let Plan { run, number, .. } = self.plan;
-        let (count, record_bytes) =
-            (self.plan.args.batch_records as u32, self.plan.args.record_bytes);
+        let count = self.plan.args.batch_records as u32;
+        let record_bytes = self.plan.args.record_bytes;
         let any = |_| fastrand::u32(..self.plan.leaders.partitions as u32);
         let mut partitions: Vec<u32> = (0..fastrand::usize(1..=PARTITIONS_MAX)).map(any).collect();
         partitions.sort_unstable();

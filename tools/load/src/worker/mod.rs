@@ -191,7 +191,8 @@ impl Worker {
 
     /// Waits for sockets, and lets their clients read and send. Returns true if one was ready.
     fn turn(&mut self, timeout: Duration) -> anyhow::Result<bool> {
-        let (clock, ending) = (self.plan.clock, self.sent_until.is_some());
+        let clock = self.plan.clock;
+        let ending = self.sent_until.is_some();
         let began = clock.nanos();
         let is_ready = self.links.wait(timeout)?;
         let ended = clock.nanos();
@@ -253,7 +254,8 @@ impl Worker {
     /// Gives due requests to the clients in turn, and lets these clients send.
     fn take_arrivals(&mut self, now: u64) -> anyhow::Result<()> {
         let Some(arrivals) = &mut self.plan.arrivals else { return Ok(()) };
-        let (first, clients) = (self.next_paced, self.paced.len());
+        let first = self.next_paced;
+        let clients = self.paced.len();
         let mut taken = 0;
         while let Some(due) = arrivals.pop(now) {
             // This delay is the generator's own fault.

@@ -13,7 +13,8 @@ use hutong_testkit::server::kill_with_test;
 
 /// Starts a long run, and waits until its log has a request.
 fn measuring(sink: &Server, pace: [&str; 2]) -> Child {
-    let (scratch, began) = (Scratch::default(), Instant::now());
+    let scratch = Scratch::default();
+    let began = Instant::now();
     let hlog = scratch.0.join("a.hlog");
     let mut command = Command::new(LOAD);
     command.args(["produce", "--brokers", &sink.address, "--warmup", "0s", "--duration", "1h"]);
@@ -30,7 +31,8 @@ fn measuring(sink: &Server, pace: [&str; 2]) -> Child {
 
 #[test]
 fn the_file_of_properties_names_the_broker() {
-    let (scratch, closed) = (Scratch::default(), ClosedPort::reserve());
+    let scratch = Scratch::default();
+    let closed = ClosedPort::reserve();
     let address = closed.address();
     let file = scratch.file("client.properties");
     std::fs::write(&file, format!("bootstrap.servers={address}\n")).unwrap();
@@ -67,7 +69,8 @@ fn a_log_that_cant_be_written() {
 
 #[test]
 fn a_disk_that_fills_up_ends_the_run_and_keeps_what_was_measured() {
-    let (sink, scratch) = (Server::sink(&[]), Scratch::default());
+    let sink = Server::sink(&[]);
+    let scratch = Scratch::default();
     // The shell's limit on the size of files takes the place of a full disk.
     let script = "trap '' XFSZ; ulimit -f 1; exec \"$@\"";
     let output = Command::new("sh")

@@ -17,7 +17,8 @@ struct Secured {
 
 impl Secured {
     fn start(flags: &str) -> Option<Secured> {
-        let (binary, files) = (broker_binary()?, Scratch::default());
+        let binary = broker_binary()?;
+        let files = Scratch::default();
         let hutong = |line: &str| {
             let mut command = Command::new(&binary);
             command.current_dir(&*files.0).args(line.split_whitespace());

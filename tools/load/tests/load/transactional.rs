@@ -44,7 +44,8 @@ fn verify_finds_nothing_until_the_outcomes_are_swapped() {
     let state = scratch.file("state");
     let line = "--transactions --partitions 4 --producers 4 --batch-records 1 --duration 1h";
     let line = line.split(' ').chain(["--bootstrap", &broker.address, "--state", &state]);
-    let (running, began) = (Running::start(line).unwrap(), Instant::now());
+    let running = Running::start(line).unwrap();
+    let began = Instant::now();
     while running.progress.read() < 1000 && !running.is_finished() {
         assert!(began.elapsed() < Duration::from_secs(120), "{:?}", running.progress);
         std::thread::sleep(Duration::from_millis(20));

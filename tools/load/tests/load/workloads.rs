@@ -11,7 +11,8 @@ const SHORT: [&str; 4] = ["--warmup", "0s", "--duration", "800ms"];
 
 #[test]
 fn produce_tells_what_it_did_and_keeps_a_log() {
-    let (sink, scratch) = (Server::sink(&["--partitions", "3"]), Scratch::default());
+    let sink = Server::sink(&["--partitions", "3"]);
+    let scratch = Scratch::default();
     let hlog = scratch.file("a.hlog");
     let mut args = vec!["produce", "--brokers", &sink.address, "--partitions", "3", "--json"];
     args.extend(SHORT);
@@ -91,7 +92,8 @@ fn a_backlog_is_built_and_drained() {
     // There are two subscriptions. The records have a small overhead, and batches aren't split.
     assert!((3_800..=4_600).contains(&backlog), "{result:#}");
     assert!(result["backlog"]["drained_seconds"].as_f64().unwrap() > 0.0);
-    let (sent, read) = (&result["produced"]["records"], &result["consumed"]["records"]);
+    let sent = &result["produced"]["records"];
+    let read = &result["consumed"]["records"];
     assert_eq!(read.as_u64().unwrap(), backlog + 2 * sent.as_u64().unwrap());
 }
 

@@ -85,7 +85,8 @@ fn json_is_for_programs() {
 fn two_processes_meet() {
     let (li, address) = li(&["--json"]);
     let zhang = meet(&["--visit", &address, "--meets", "5000", "--json"]);
-    let (zhang, li) = (json(&zhang), json(&li.wait_with_output().unwrap()));
+    let zhang = json(&zhang);
+    let li = json(&li.wait_with_output().unwrap());
     for (account, who) in [(zhang, "Zhang"), (li, "Li")] {
         assert_eq!(account["meets"], 5000);
         assert_eq!(account["sides"][0]["who"], who);

@@ -346,7 +346,8 @@ pub fn owned(lie: Lie, last: &mut Vec<PartitionId>, owns: Vec<PartitionId>) -> V
 pub fn confirm_unwritten(to: RaftGroupId, messages: &[u8]) -> Option<ShardMessage> {
     let sent = Envelope::decode_all(messages).next()?.ok()?;
     let TransactionMessage::Outcome { number, .. } = sent.message else { return None };
-    let (group, mut messages) = (sent.from, Vec::new());
+    let group = sent.from;
+    let mut messages = Vec::new();
     Envelope { from: to, message: TransactionMessage::Confirm { number }, ..sent }
         .encode(&mut messages);
     Some(ShardMessage::Transactions { group, messages: messages.into() })

@@ -23,7 +23,8 @@ pub fn falsified(lie: Lie, message: &ShardMessage, to: &Receiver<'_>) -> Option<
         }
         (Lie::EncodesNoTrash, ShardMessage::Catalog { snapshot }) => {
             let mut catalog = Catalog::decode(snapshot).ok()?;
-            let (version, oldest) = (catalog.version, catalog.trash().iter().next()?);
+            let version = catalog.version;
+            let oldest = catalog.trash().iter().next()?;
             let purge = TrashChange::Purge { id: oldest.topic.id, since: oldest.since };
             catalog.apply(&Command::Trash(purge)).ok()?;
             catalog.version = version;

@@ -234,7 +234,8 @@ impl Checker<'_> {
         part: &FetchedPart,
         batches: &[u8],
     ) -> Result<i64, String> {
-        let (node, sent_at) = (asked.place.node, asked.sent_at);
+        let node = asked.place.node;
+        let sent_at = asked.sent_at;
         let FetchedPart { partition, from, high_watermark, .. } = *part;
         let wrong = |why| format!("dense: node {node} answers a fetch from offset {from}: {why}");
         let mut records = wire::stored(batches).map_err(wrong)?;

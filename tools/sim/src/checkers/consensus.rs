@@ -306,7 +306,8 @@ impl Consensus {
         let mut elected = Vec::new();
         self.ledger.now = now;
         for group in shard.groups().iter() {
-            let (id, term) = (group.log.id.0, group.log.replica.term().0);
+            let id = group.log.id.0;
+            let term = group.log.replica.term().0;
             if group.log.replica.is_leader() {
                 let leader = *self.leaders.entry((id, term)).or_insert_with(|| {
                     elected.push((id, term));

@@ -48,7 +48,8 @@ impl Checker<'_> {
     }
 
     fn removed_values(&self, node: usize, group: &Replica) -> Vec<Record> {
-        let (manifest, mut removed) = (&group.log.settled.manifest, Vec::new());
+        let manifest = &group.log.settled.manifest;
+        let mut removed = Vec::new();
         for (key, _) in manifest.partitions() {
             let found = self
                 .history(key)

@@ -208,7 +208,8 @@ impl Written {
         let mut records = Vec::new();
         let mut log_starts = Vec::new();
         let mut dead = Vec::new();
-        let (mut about_packs, mut about_moves) = (Vec::new(), Vec::new());
+        let mut about_packs = Vec::new();
+        let mut about_moves = Vec::new();
         for (run, data) in entry.runs() {
             match run.kind {
                 RunKind::Records => {
@@ -232,7 +233,8 @@ impl Written {
                 _ => {}
             }
         }
-        let (position, previous_crc) = (entry.header.position, entry.header.previous_crc);
+        let position = entry.header.position;
+        let previous_crc = entry.header.previous_crc;
         Written {
             at,
             date: entry.header.appended_at.0,

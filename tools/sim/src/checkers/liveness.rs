@@ -66,11 +66,13 @@ pub fn serving(hosts: &[Host], belongs: impl Fn(usize) -> bool) -> Result<(), St
 pub fn state(hosts: &[Host]) -> String {
     let mut lines = Vec::new();
     for running in hosts.iter().flat_map(Host::running) {
-        let (node, shard) = (running.shard.config().node, running.shard.config().shard);
+        let node = running.shard.config().node;
+        let shard = running.shard.config().shard;
         lines.push(format!("node {node} shard {shard} ready {}", running.ready));
         for group in running.shard.groups().iter() {
             let replica = &group.log.replica;
-            let (committed, progress) = (replica.committed().0, group.log.progress());
+            let committed = replica.committed().0;
+            let progress = group.log.progress();
             lines.push(format!(
                 "  group {}: leader {:?} term {} leads {} serves {} commit {committed} applied {} \
                  {progress:?}",
@@ -106,7 +108,8 @@ pub fn starts_and_stops(hosts: &[Host], now: u64) -> Result<(), String> {
         // must mark its directory for the floor.
         let needs_room = host.disk.lacks_segments() || host.disk.marked() < FeatureLevel::FLOOR;
         let room = if needs_room { host.full_until } else { 0 };
-        let (stops, starts) = (host.stopping_since, host.starting_since);
+        let stops = host.stopping_since;
+        let starts = host.starting_since;
         for (what, since, excuse) in
             [("a stop", stops, excuse.max(host.full_until)), ("a start", starts, excuse.max(room))]
         {

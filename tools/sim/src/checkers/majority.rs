@@ -41,8 +41,10 @@ impl Majority {
         consensus: &Consensus,
     ) -> Result<(), String> {
         for group in shard.groups().iter() {
-            let (replica, committed) = (&group.log.replica, group.log.replica.committed().0.0);
-            let (leads, members) = (replica.is_leader(), replica.group_members());
+            let replica = &group.log.replica;
+            let committed = group.log.replica.committed().0.0;
+            let leads = replica.is_leader();
+            let members = replica.group_members();
             if leads
                 && self.members_of(group.log.id).is_none_or(|last| last.version < members.version)
             {
@@ -58,7 +60,8 @@ impl Majority {
                 let is_held = |members: &Members| {
                     consensus.majority_has(node, group.log.id.0, committed, &members.voters)
                 };
-                let (now, before) = (is_held(members), is_held(&known.members));
+                let now = is_held(members);
+                let before = is_held(&known.members);
                 if let (Err(why), Err(_)) = (now, before) {
                     return Err(format!(
                         "durability: node {node} has committed entry {committed} of group {}, and \

@@ -81,7 +81,8 @@ impl Checker<'_> {
     }
 
     fn has_directories(&self, node: usize, group: &Replica) -> bool {
-        let (dense, manifest) = (&self.hosts[node].disk.dense, &group.log.settled.manifest);
+        let dense = &self.hosts[node].disk.dense;
+        let manifest = &group.log.settled.manifest;
         manifest.files().keys().all(|file| dense.directory((group.log.id, *file)).is_some())
             && group
                 .log
@@ -98,7 +99,8 @@ impl Checker<'_> {
         partition: &Partition,
         reads_blocks: bool,
     ) -> Option<String> {
-        let (key, dense) = (partition.key, &self.hosts[node].disk.dense);
+        let key = partition.key;
+        let dense = &self.hosts[node].disk.dense;
         let history = self.history(key).map(|(_, history)| history);
         // The topic of dead letters has no history, but its damage must be repaired as well. The
         // same holds for a topic whose deletion a client has asked for, while the catalog has it.
@@ -223,7 +225,8 @@ impl Checker<'_> {
     }
 
     fn unfinished(&self, node: usize, group: &Replica) -> Option<String> {
-        let (host, settled) = (&self.hosts[node], &group.log.settled);
+        let host = &self.hosts[node];
+        let settled = &group.log.settled;
         let dense = &host.disk.dense;
         if dense.damaged.contains(&group.log.id) {
             return Some("damage isn't mended".into());
@@ -265,7 +268,8 @@ impl Checker<'_> {
     /// Records in dense files share a checksum, so this is only checked in a run that damages no
     /// dense file.
     fn needless_loss(&self, group: &Replica) -> Option<String> {
-        let (dense, plan) = (self.report.dense, self.plan);
+        let dense = self.report.dense;
+        let plan = self.plan;
         if dense.rotten + dense.lost + plan.settling.fail_percent > 0 || plan.fail_every < RARE {
             return None;
         }

@@ -31,7 +31,8 @@ pub struct Source {
 impl Checker<'_> {
     /// Checks the records that were committed since the last call.
     pub fn check_mirror(&mut self) -> Result<(), String> {
-        let (source, consensus) = (&mut self.checks.mirror, &self.checks.consensus);
+        let source = &mut self.checks.mirror;
+        let consensus = &self.checks.consensus;
         let key = source.partition.and_then(|partition| consensus.placement.keys.get(&partition));
         let history = key.and_then(|key| consensus.ledger.history(*key));
         let records = history.map_or(&[][..], |history| &history.records);

@@ -144,7 +144,8 @@ impl Checks {
         }
         self.majority.turned(place.node, shard, &self.consensus)?;
         for group in shard.groups().iter().filter(|group| group.log.is_serving()) {
-            let (id, consensus) = (group.log.id.0, &self.consensus);
+            let id = group.log.id.0;
+            let consensus = &self.consensus;
             self.serves_since.entry((place.node, id)).or_insert(now);
             self.traffic.applied(id, group.log.applied().index, now);
             if consensus.is_newest(id, group.log.replica.term().0) {

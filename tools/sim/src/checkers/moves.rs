@@ -38,7 +38,8 @@ impl Checker<'_> {
             }
         }
         for finished in std::mem::take(&mut self.checks.consensus.placement.finished) {
-            let (from, to) = (finished.from.key, finished.to.key);
+            let from = finished.from.key;
+            let to = finished.to.key;
             let checked = self.check_finished(&finished);
             checked.map_err(|why| format!("moves: partition key {from} becomes {to}, {why}"))?;
             self.report.moves.finished += 1;
@@ -68,7 +69,8 @@ impl Checker<'_> {
         let (Some(source), Some(copy)) = (ledger.history(from), ledger.history(key)) else {
             return Err("has records, and its source has none".into());
         };
-        let (mut gaps, end) = (0, copy.adopted_until.unwrap_or(copy.records.len() as i64));
+        let mut gaps = 0;
+        let end = copy.adopted_until.unwrap_or(copy.records.len() as i64);
         if !has_only_markers(copy, end) {
             return Err(format!("has got records behind offset {end}, where it was adopted"));
         }
@@ -90,12 +92,13 @@ impl Checker<'_> {
     }
 
     fn check_finished(&self, Finished { from, to }: &Finished) -> Result<(), String> {
-        let (consensus, empty) = (&self.checks.consensus, History::default());
+        let consensus = &self.checks.consensus;
+        let empty = History::default();
         let [source, copy] =
             [from, to].map(|place| consensus.ledger.history(place.key).unwrap_or(&empty));
         let end = copy.adopted_until.ok_or("whose adoption isn't committed")?;
-        let (of_copy, of_source) =
-            (copy.log_start..end, source.log_start..source.records.len() as i64);
+        let of_copy = copy.log_start..end;
+        let of_source = source.log_start..source.records.len() as i64;
         if of_copy.start != of_source.start.min(end)
             || end > of_source.end
             || !has_only_markers(source, end)

@@ -41,7 +41,8 @@ impl Offsets {
                 }
             }
         }
-        let (first, last) = (part.records.first(), part.records.last());
+        let first = part.records.first();
+        let last = part.records.last();
         if first.is_some_and(|first| first.offset > part.from)
             || last.is_some_and(|last| last.offset < part.from)
         {

@@ -159,7 +159,8 @@ impl Checker<'_> {
     }
 
     fn follow(&mut self, group: RaftGroupId, record: &PackRecord) -> Result<(), String> {
-        let (packs, counts) = (&mut self.checks.packs, &mut self.report.bucket);
+        let packs = &mut self.checks.packs;
+        let counts = &mut self.report.bucket;
         match record {
             PackRecord::Added { name, replaces, pack, .. } => {
                 counts.packs += u64::from(replaces.is_none());

@@ -98,7 +98,8 @@ impl Placement {
 
     /// A node writes an entry of group 0.
     pub fn wrote(&mut self, head: &EntryHead, bytes: &[u8]) {
-        let (index, position) = (head.header.index.0, head.header.position);
+        let index = head.header.index.0;
+        let position = head.header.position;
         if index > self.applied {
             self.written.entry((index, head.crc)).or_insert_with(|| (position, bytes.to_vec()));
         }
@@ -106,7 +107,8 @@ impl Placement {
 
     /// This entry of group 0 and all before it are committed.
     pub fn committed(&mut self, index: u64, crc: u32) {
-        let (mut index, mut crc) = (index, crc);
+        let mut index = index;
+        let mut crc = crc;
         // Each entry has the checksum of the previous one.
         while index > self.applied && self.committed.insert(index, crc).is_none() {
             let Some((position, bytes)) = self.written.get(&(index, crc)) else { break };

@@ -107,7 +107,8 @@ mod tests {
                 let [apply, commit, received, flush, append] = [Position(end); 5];
                 Positions { start: Position(start), apply, commit, received, flush, append }
             };
-            let (mut check, id) = (ProgressCheck::default(), RaftGroupId(0));
+            let mut check = ProgressCheck::default();
+            let id = RaftGroupId(0);
             check.moved(0, id, between(20, 50), false).expect("nothing came before");
             if is_filled {
                 check.fills(0, id);

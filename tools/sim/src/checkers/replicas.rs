@@ -88,7 +88,9 @@ impl Replicas {
         group: RaftGroupId,
         told: &MetadataResponsePartition,
     ) -> Result<(), String> {
-        let (replicas, in_sync, leader) = (&told.replica_nodes, &told.isr_nodes, told.leader_id);
+        let replicas = &told.replica_nodes;
+        let in_sync = &told.isr_nodes;
+        let leader = told.leader_id;
         let fault = |what: String| {
             Err(format!(
                 "replicas: {:?} lists {replicas:?} for group {group}, with {in_sync:?} in sync and \
@@ -100,7 +102,8 @@ impl Replicas {
             BTreeSet::from_iter(brokers.iter().map(|id| ShardAddress::of_broker(id.0).node))
         };
         let Some(voters) = self.groups.get_mut(&group) else { return Ok(()) };
-        let (listed, in_sync_nodes) = (nodes(replicas), nodes(in_sync));
+        let listed = nodes(replicas);
+        let in_sync_nodes = nodes(in_sync);
         let has_spread = |at: u64| answer.is_calm && at + GOSSIP_TIME < answer.asked_at;
         for (node, voter) in &mut voters.present {
             let must_know = voter.known_to.contains(&answer.from) || has_spread(voter.since);

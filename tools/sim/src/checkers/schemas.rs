@@ -44,7 +44,8 @@ impl Schemas {
 impl Checker<'_> {
     /// Checks the records that were committed since the last call.
     pub fn check_schemas(&mut self) -> Result<(), String> {
-        let (schemas, consensus) = (&mut self.checks.schemas, &self.checks.consensus);
+        let schemas = &mut self.checks.schemas;
+        let consensus = &self.checks.consensus;
         if !schemas.is_on {
             return Ok(());
         }
@@ -71,7 +72,8 @@ impl Checker<'_> {
 
     /// Checks that the registry's record with this value is committed at `offset`.
     pub fn check_registered(&mut self, offset: i64, value: u32) -> Result<(), String> {
-        let (schemas, consensus) = (&mut self.checks.schemas, &self.checks.consensus);
+        let schemas = &mut self.checks.schemas;
+        let consensus = &self.checks.consensus;
         let key = schemas.partition.and_then(|partition| consensus.placement.keys.get(&partition));
         let history = key.and_then(|key| consensus.ledger.history(*key));
         let record = history.and_then(|history| history.records.get(offset as usize));

@@ -54,7 +54,8 @@ impl Checker<'_> {
 
     /// A node and those that it reaches, directly or by way of others.
     fn connected(&self, node: usize) -> BTreeSet<usize> {
-        let (mut found, mut next) = (BTreeSet::from([node]), vec![node]);
+        let mut found = BTreeSet::from([node]);
+        let mut next = vec![node];
         while let Some(one) = next.pop() {
             let all = 0..self.hosts.len();
             next.extend(all.filter(|other| self.are_linked(one, *other) && found.insert(*other)));

@@ -167,7 +167,8 @@ impl Checker<'_> {
 
     /// A leader has confirmed a request's verdicts.
     pub fn confirmed(&mut self, asked: &Asked, ask: &ShareAsk) -> Result<(), String> {
-        let (term, at) = (self.term(asked.place.node, ask.partition), self.now);
+        let term = self.term(asked.place.node, ask.partition);
+        let at = self.now;
         // As in Kafka, a late verdict is confirmed and ignored if the queue's start has passed it.
         let timely = ask.verdicts.iter().filter(|(delivery, _)| at < delivery.until);
         for &(Delivery { offset, count, .. }, verdict) in timely {
@@ -229,7 +230,8 @@ impl Checker<'_> {
         let partition = ask.partition;
         let offset = record.offset;
         let wrong = |why: &str| {
-            let (group, partition) = (group.name(), name(&partition));
+            let group = group.name();
+            let partition = name(&partition);
             Err(format!("shares: {group} gets {offset} of {partition} as delivery {count}: {why}"))
         };
         let key = self.checks.consensus.placement.keys[&partition];
@@ -247,7 +249,8 @@ impl Checker<'_> {
         if let Some(other) = self.out_of_order(asked, ask, record) {
             return wrong(&format!("it is out of order with {other}, which has its key"));
         }
-        let (term, now) = (self.term(asked.place.node, partition), self.now);
+        let term = self.term(asked.place.node, partition);
+        let now = self.now;
         let shares = &mut self.checks.shares;
         let due = record.due.filter(|_| shares.with_due_times.contains(&partition.0));
         let delayed = (group.delay_ms > 0).then_some(record.timestamp + group.delay_ms);
@@ -284,8 +287,8 @@ impl Checker<'_> {
     /// earlier record with the same key that isn't finished, or of a later one that was already
     /// delivered.
     fn out_of_order(&self, asked: &Asked, ask: &ShareAsk, record: &Record) -> Option<i64> {
-        let (shares, key) =
-            (&self.checks.shares, self.checks.consensus.placement.keys[&ask.partition]);
+        let shares = &self.checks.shares;
+        let key = self.checks.consensus.placement.keys[&ask.partition];
         let (topic, history) = self.history(key).filter(|_| ask.group.is_ordered)?;
         let fates = shares.fates.get(&(ask.group.number, ask.partition));
         let start = shares.start(ask.group.number, ask.partition).max(history.log_start);
@@ -352,7 +355,8 @@ impl Checker<'_> {
     /// The offsets of a queue whose records have neither been accepted nor become dead letters.
     pub fn owed(&self, (group, partition): (usize, PartitionId)) -> impl Iterator<Item = i64> {
         let shares = &self.checks.shares;
-        let (fates, group) = (shares.fates.get(&(group, partition)), shares.groups[group]);
+        let fates = shares.fates.get(&(group, partition));
+        let group = shares.groups[group];
         let start = shares.start(group.number, partition);
         let key = self.checks.consensus.placement.keys.get(&partition);
         key.and_then(|key| self.history(*key)).into_iter().flat_map(move |(topic, history)| {
@@ -411,8 +415,8 @@ impl Checker<'_> {
             !may_wait(record) && !before.any(may_wait)
         });
         let Some(offset) = late else { return Ok(()) };
-        let (record, fate) =
-            (&history.records[offset as usize], fates.and_then(|it| it.get(&offset)));
+        let record = &history.records[offset as usize];
+        let fate = fates.and_then(|it| it.get(&offset));
         Err(format!("shares: {ask:?} waits in vain beside {offset}: {record:?}, {fate:?}"))
     }
 
@@ -437,7 +441,8 @@ impl Checker<'_> {
                 .fates
                 .get(&(group, partition))
                 .and_then(|fates| fates.get(&offset));
-            let (group, partition) = (self.checks.shares.groups[group], name(&partition));
+            let group = self.checks.shares.groups[group];
+            let partition = name(&partition);
             Some(format!("shares: {offset} of {partition} is forgotten by {group:?}: {fate:?}"))
         })
     }

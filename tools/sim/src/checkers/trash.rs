@@ -38,7 +38,8 @@ impl Checker<'_> {
     pub fn check_trash(&mut self, place: ShardAddress) -> Result<(), String> {
         let running = self.hosts[place.node].running().nth(place.shard.into());
         let Some(running) = running else { return Ok(()) };
-        let (catalog, trash) = (running.shard.catalog(), &mut self.checks.trash);
+        let catalog = running.shard.catalog();
+        let trash = &mut self.checks.trash;
         let held = ids(catalog);
         let before = trash.held.insert((place.node, place.shard), held.clone());
         for id in held.iter().chain(before.iter().flatten()) {

@@ -110,7 +110,8 @@ impl Admin {
         let timeout_ms = world.random.pick(&[1, 5000]);
         let request =
             DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(timeout_ms);
-        let (request, what) = (Deletion::Final.tag(request), What::DeleteTopic { name });
+        let request = Deletion::Final.tag(request);
+        let what = What::DeleteTopic { name };
         world.ask(id, 6, what, Some(timeout_ms as u64 * MS), &request);
     }
 

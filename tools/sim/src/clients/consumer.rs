@@ -91,7 +91,8 @@ impl Behaviour for Consumer {
             return again;
         }
         let Some(id) = link.roam(world, 2) else { return again };
-        let (place, rack) = (world.connections[&id].place, self.fetch.rack);
+        let place = world.connections[&id].place;
+        let rack = self.fetch.rack;
         let is_near = !rack.is_empty() && world.plan.rack_of(place.node) == rack;
         let mut here = if is_near { world.held_at(place) } else { world.topics.led_by(place) };
         if here.is_empty() {

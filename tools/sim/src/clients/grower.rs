@@ -74,7 +74,8 @@ impl Grower {
             }
             return None;
         };
-        let (id, count) = (topic.id.0, topic.partitions.len());
+        let id = topic.id.0;
+        let count = topic.partitions.len();
         if !self.has_committed {
             world.ask(connection, 8, What::Reuse, None, &commit());
             return Some(Request::Commit);
@@ -139,7 +140,8 @@ impl Grower {
             return Ok(());
         }
         for part in told.topics.iter().flat_map(|topic| &topic.partitions) {
-            let (number, offset) = (part.partition_index, part.committed_offset);
+            let number = part.partition_index;
+            let offset = part.committed_offset;
             let partition = (id, number);
             let is_current = world.is_calm_since(self.sent_at)
                 || consensus.group_of(&partition).is_some_and(leads);

@@ -52,7 +52,8 @@ impl Writer {
         let name = format!("keyed-{}", world.topics.by_name.len());
         let random = &mut world.random;
         self.compacts = !self.changes_policy;
-        let (partitions, retained) = (random.between(1, 3) as i32, random.chance(20));
+        let partitions = random.between(1, 3) as i32;
+        let retained = random.chance(20);
         let mut keyed = Keyed {
             delete_retention_ms: random.pick(&[0, 500, 3000, 15_000]),
             min_lag_ms: random.pick(&[0, 0, 0, 2000, 12_000]),
@@ -111,7 +112,8 @@ impl Writer {
             pairs.push((key.to_be_bytes(), random.chance(75).then_some(value), headers));
         }
         let records = pairs.iter().map(|(key, value, headers)| {
-            let (key, value) = (has_keys.then_some(key.as_slice()), value.as_deref());
+            let key = has_keys.then_some(key.as_slice());
+            let value = value.as_deref();
             (NewRecord { key, value, timestamp_delta_ms: random.below(3) as i64 }, &headers[..])
         });
         let records =

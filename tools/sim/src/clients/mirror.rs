@@ -63,10 +63,13 @@ impl Owner {
 
 /// Adds a copied range with gaps between its batches, within them and behind them.
 fn make_up(world: &mut World) -> Result<(), String> {
-    let (timestamp, is_large) = (world.timestamp(0), world.plan.settling.has_large_runs);
-    let (source, random) = (&mut world.checks.mirror, &mut world.random);
+    let timestamp = world.timestamp(0);
+    let is_large = world.plan.settling.has_large_runs;
+    let source = &mut world.checks.mirror;
+    let random = &mut world.random;
     let from = source.copied_ranges.last_key_value().map_or(0, |(_, (_, end))| *end);
-    let (mut copied_range, mut next) = (CopiedRange::new(from, 0), from);
+    let mut copied_range = CopiedRange::new(from, 0);
+    let mut next = from;
     for _ in 0..random.below(4) {
         let keys = Vec::from_iter((0..random.between(1, 5)).map(|_| {
             let key = random.below(40) as u32;

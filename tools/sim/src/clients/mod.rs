@@ -279,7 +279,8 @@ impl Clients {
         while let Some(connection) = world.connections.get_mut(&id)
             && let Some((reply, bytes)) = connection.to_client.pop_front()
         {
-            let (number, place) = (connection.client, connection.place);
+            let number = connection.client;
+            let place = connection.place;
             let Some(reply) = reply else {
                 return world.input(place, Input::Sent { connection: ConnectionId(id), bytes });
             };

@@ -59,7 +59,8 @@ fn choose(
     let longest = all.iter().copied().max_by_key(|key| packs.end(*key));
     let longest = longest.filter(|key| packs.end(*key).0 > 0 && random.chance(40));
     let key = longest.unwrap_or_else(|| random.pick(&all));
-    let ((topic, number), own) = (catalog.live_partition(key)?, catalog.placement(key)?.group);
+    let (topic, number) = catalog.live_partition(key)?;
+    let own = catalog.placement(key)?.group;
     // A run counts on the usual number of replicas when it takes nodes away.
     let layout = catalog.layout();
     let copies = layout.count_members().min(3);

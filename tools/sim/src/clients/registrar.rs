@@ -60,7 +60,8 @@ impl Registrar {
                 LogRequest::Append { topic: topic.id, end: self.next, batch }
             }
         };
-        let (node, group) = (world.random_node(), self.topic.map(|topic| topic.group));
+        let node = world.random_node();
+        let group = self.topic.map(|topic| topic.group);
         let number = world.ask_schemas(node, group.unwrap_or(CATALOG_GROUP), request);
         let known_end = world.checks.schemas.acknowledged_end;
         self.asked = Some(Asked { number, at: world.now, known_end, value });

@@ -137,8 +137,8 @@ impl Fetch {
                     .with_fetch_offset(lie::fetch_offset(world.lie, *offset))
                     .with_partition_max_bytes(bytes_max)
             });
-            let (topic, first) =
-                (FetchTopic::default().with_partitions(partitions.collect()), wanted[0].0);
+            let topic = FetchTopic::default().with_partitions(partitions.collect());
+            let first = wanted[0].0;
             match version {
                 13.. => topic.with_topic_id(Uuid::from_bytes(first.0)),
                 _ => topic.with_topic(topic_of(world, &first)),

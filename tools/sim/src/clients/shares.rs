@@ -269,7 +269,8 @@ impl Worker {
             return self.held.iter().map(|delivery| (*delivery, Verdict::Renew)).collect();
         }
         let failing = world.random.pick(&[0, 10, 50, 100]);
-        let (is_loaded, random) = (world.is_loaded(), &mut world.random);
+        let is_loaded = world.is_loaded();
+        let random = &mut world.random;
         let kept = if is_loaded { random.pick(&[0, 0, 20]) } else { 0 };
         let mut done = Vec::from_iter(self.held.extract_if(.., |_| !random.chance(kept)));
         done.sort_by_key(|delivery| delivery.offset);
@@ -345,9 +346,10 @@ fn send(world: &mut World, epoch: i32, mut ask: ShareAsk) {
     }));
     ask.verdicts.retain(|(delivery, _)| !is_skipped(delivery));
     world.checks.shares.sent(&ask, world.now);
-    let (id, (topic, number)) = (ask.connection, ask.partition);
-    let (group, member) =
-        (Some(text(&ask.group.name()).into()), Some(text(&format!("worker-{id}"))));
+    let id = ask.connection;
+    let (topic, number) = ask.partition;
+    let group = Some(text(&ask.group.name()).into());
+    let member = Some(text(&format!("worker-{id}")));
     if ask.records == 0 {
         use share_acknowledge_request::*;
         let batches = told.into_iter().map(|(offset, types)| {
@@ -401,7 +403,8 @@ fn acknowledge(world: &mut World, ask: ShareAsk, request: &ShareAcknowledgeReque
     let length = frame.len() as i32 - 4;
     frame[..4].copy_from_slice(&length.to_be_bytes());
     frame[6..8].copy_from_slice(&FLAGS_FROM.to_be_bytes());
-    let (id, what) = (ask.connection, What::Share(ask.into()));
+    let id = ask.connection;
+    let what = What::Share(ask.into());
     world.trace.event(world.now, &[20, id], || format!("connection {id} asks: {what:.150?}"));
     world.ask_frame(id, correlation, FLAGS_FROM, what, None, frame.into());
 }

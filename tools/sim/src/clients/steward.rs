@@ -75,7 +75,8 @@ impl Behaviour for Steward {
         if topic.doomed || self.is_confirmed && !deletes {
             return again;
         }
-        let (has_keys, mut policy) = (topic.keyed.is_some(), Policy::default());
+        let has_keys = topic.keyed.is_some();
+        let mut policy = Policy::default();
         if self.is_confirmed {
             policy = deleting(has_keys, &mut world.random);
         } else {

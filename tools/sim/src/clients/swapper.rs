@@ -60,7 +60,8 @@ fn own(world: &mut World) -> Own {
             None => own.renamed.push(topic.id),
         }
         if world.topics.by_id(&topic.id.0).is_none() {
-            let (name, id) = (topic.name.to_string(), Some(topic.id.0));
+            let name = topic.name.to_string();
+            let id = Some(topic.id.0);
             let policies = Policies::new(Policy::default());
             world.topics.swapped.push(Topic { name, id, policies, ..Topic::default() });
         }
@@ -152,7 +153,8 @@ impl Swapper {
 impl Behaviour for Swapper {
     fn step(&mut self, world: &mut World, link: &mut Link) -> Next {
         let again = Ok(Some(200 * MS));
-        let (own, leader) = (own(world), self.watch_leaders(world)?);
+        let own = own(world);
+        let leader = self.watch_leaders(world)?;
         if link.waits_until(world, self.sent_at + RESPONSE_TIMEOUT) {
             return again;
         }

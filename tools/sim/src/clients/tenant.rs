@@ -82,7 +82,8 @@ impl Tenant {
     }
 
     fn deleted(&mut self, world: &mut World, id: [u8; 16]) {
-        let (now, version) = (world.now, world.checks.consensus.placement.version());
+        let now = world.now;
+        let version = world.checks.consensus.placement.version();
         let topic = topic(world, id);
         topic.deleted_at = Some(now);
         topic.deleted_by_version = version;
@@ -114,7 +115,8 @@ impl Tenant {
         let value = wire::stored(&batch.records).expect("it was just built")[0].value;
         let request = produce_request(NAME, &[batch]).with_acks(-1).with_timeout_ms(TIMEOUT_MS);
         world.ask(connection, 9, What::Reuse, None, &request);
-        let (node, sent_at) = (place.node, world.now);
+        let node = place.node;
+        let sent_at = world.now;
         Some(Request::Produce(Taken { node, partition, offset: -1, value, sent_at }))
     }
 
@@ -164,7 +166,8 @@ impl Tenant {
         }
         for part in found.partitions.iter().filter(|part| part.leader_id.0 >= 0) {
             self.leaders[part.partition_index as usize] = ShardAddress::of_broker(part.leader_id.0);
-            let (partition, checks) = ((id, part.partition_index), &mut world.checks);
+            let partition = (id, part.partition_index);
+            let checks = &mut world.checks;
             let placement = &checks.consensus.placement;
             let lost = match world.lie {
                 Lie::ForgetsEpochBase => placement.epoch_base(&partition),

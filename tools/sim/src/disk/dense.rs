@@ -87,7 +87,8 @@ impl DenseFiles {
     ) -> Option<Cow<'_, [u8]>> {
         let name = (group, block.file);
         if block.is_scattered() {
-            let (mut read, mut whole) = (|at, to: &mut [u8]| self.read(name, at, to), None);
+            let mut read = |at, to: &mut [u8]| self.read(name, at, to);
+            let mut whole = None;
             read_blocks(&[(key, *block)], &mut read, |_, _, found| whole = found.ok());
             return whole.map(|whole| whole[block.batches(&whole)].to_vec().into());
         }
@@ -211,7 +212,8 @@ impl Storage for JobDisk<'_> {
         frees_space: bool,
     ) -> Result<(), IoFailure> {
         self.call()?;
-        let (dense, name) = (&mut self.disk.dense, (group, file));
+        let dense = &mut self.disk.dense;
+        let name = (group, file);
         let exists = dense.files.contains_key(&name) || dense.unfinished.contains_key(&name);
         assert!(!exists, "contract: dense file {file} of group {group} is made twice");
         dense.bad.remove(&name);
@@ -284,7 +286,8 @@ impl Storage for JobDisk<'_> {
         if self.disk.files(group).segments.contains_key(&segment.0) {
             return Ok(false);
         }
-        let (name, lie) = ((group, file), self.disk.lie);
+        let name = (group, file);
+        let lie = self.disk.lie;
         let intact = self.disk.dense.intact_blocks(name);
         // An erasure makes one disk call for each extent and one for the sync, and each may fail.
         let result = (0..=extents.len()).try_for_each(|_| self.call());
@@ -292,7 +295,8 @@ impl Storage for JobDisk<'_> {
         let bytes = bytes.ok_or(IoFailure::Failed("no such file".into()))?;
         let mut random = Random::new(segment.0 ^ u64::from(file.0) << 32);
         for extent in extents {
-            let (mut start, mut end) = (extent.start as usize, extent.end as usize);
+            let mut start = extent.start as usize;
+            let mut end = extent.end as usize;
             match lie {
                 _ if *extent == HEADER => {}
                 Lie::ErasesNeighbour => start -= ENTRY_ALIGN_BYTES,

@@ -91,7 +91,8 @@ impl Disk {
         let mut torn = vec![0; new.len()];
         file.read(journal.at, &mut torn);
         let sectors = (new.len() / SECTOR_BYTES) as u64;
-        let (low, high) = (random.below(sectors), random.below(sectors));
+        let low = random.below(sectors);
+        let high = random.below(sectors);
         let shape = random.below(4);
         for (number, (old, new)) in
             (0..).zip(torn.chunks_mut(SECTOR_BYTES).zip(new.chunks(SECTOR_BYTES)))
@@ -157,7 +158,8 @@ impl Disk {
         bytes: u32,
         random: &mut Random,
     ) -> bool {
-        let (segment, at) = (position.0 / self.segment_bytes, position.0 % self.segment_bytes);
+        let segment = position.0 / self.segment_bytes;
+        let at = position.0 % self.segment_bytes;
         let Some(file) = self.files(group).segments.get_mut(&segment) else { return false };
         // The header is small, but damage to it matters most, above all to the entry's size. So it
         // is hit often.

@@ -11,7 +11,8 @@ use hutong_protocol::model::position::Position;
 impl Disk {
     /// The file with a position of a journal, and the byte in it.
     fn locate(&mut self, group: RaftGroupId, position: Position) -> Option<(&mut Segment, u64)> {
-        let (segment, at) = (position.0 / self.segment_bytes, position.0 % self.segment_bytes);
+        let segment = position.0 / self.segment_bytes;
+        let at = position.0 % self.segment_bytes;
         Some((self.groups.get_mut(&group.0)?.segments.get_mut(&segment)?, at))
     }
 

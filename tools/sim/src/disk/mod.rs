@@ -183,7 +183,8 @@ impl Disk {
 
     /// The entry at a position, if there is a complete one.
     pub fn entry(&self, group: RaftGroupId, position: Position) -> Option<Vec<u8>> {
-        let (segment, at) = (position.0 / self.segment_bytes, position.0 % self.segment_bytes);
+        let segment = position.0 / self.segment_bytes;
+        let at = position.0 % self.segment_bytes;
         self.groups.get(&group.0)?.segments.get(&segment)?.entry(at, position)
     }
 

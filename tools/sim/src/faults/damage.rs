@@ -50,10 +50,12 @@ impl World {
     /// The bytes in which a bit flips. `None` if the whole file is lost.
     fn choose_bytes(&mut self, node: usize, name: Name) -> Option<Vec<u64>> {
         let directory = self.hosts[node].disk.dense.directory(name)?;
-        let (random, footer) = (&mut self.random, FOOTER_BYTES as u64);
+        let random = &mut self.random;
+        let footer = FOOTER_BYTES as u64;
         let lines = directory.encode(name.0).len() as u64 / 2 - footer;
         let (_, block) = random.pick(&directory.blocks);
-        let (mut at, mut sealed) = (block.first_byte(), (block.stored().len() + SEAL_BYTES) as u64);
+        let mut at = block.first_byte();
+        let mut sealed = (block.stored().len() + SEAL_BYTES) as u64;
         if block.is_scattered() && random.chance(75) {
             // One of its runs is hit, and not their list.
             let line = at as usize + LINE_BYTES * random.below(block.runs().into()) as usize;

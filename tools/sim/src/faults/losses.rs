@@ -162,7 +162,8 @@ impl World {
 
     /// Opens a node's shards, and drops them before they do anything.
     fn try_to_start(&mut self, node: usize) -> Result<(), String> {
-        let (now, formed_level) = (self.clocks(node), self.releases.formed);
+        let now = self.clocks(node);
+        let formed_level = self.releases.formed;
         let life = Life { now, seed: 0, release: newest_release(), formed_level };
         let host = &mut self.hosts[node];
         Node::start(&self.plan, node, host.shards, &mut host.disk, &BTreeSet::new(), life).map(drop)

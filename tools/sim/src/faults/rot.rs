@@ -22,7 +22,8 @@ impl World {
     /// Flips a bit on a disk.
     pub fn rot(&mut self) {
         self.after(self.plan.rot_every, Event::Fault(Fault::Rot));
-        let (node, chance) = (self.random_node(), self.random.next());
+        let node = self.random_node();
+        let chance = self.random.next();
         let entry = self.checks.consensus.safe_entry(node, chance);
         if let Some(entry) = entry {
             self.rot_entry(node, entry);

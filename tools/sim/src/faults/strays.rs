@@ -77,8 +77,8 @@ impl World {
             let members = Members { version: told.members.version, ..planned };
             return ShardMessage::Members { group: *group, told: MembersTold { members, ..*told } };
         }
-        let (shards, catalog) =
-            (process.shards.len() as u16, process.shards[usize::from(to.0)].shard.catalog());
+        let shards = process.shards.len() as u16;
+        let catalog = process.shards[usize::from(to.0)].shard.catalog();
         let to = Receiver { shard: to, shards, catalog };
         move_lies::falsified(self.lie, &message, &to)
             .or_else(|| trash_lies::falsified(self.lie, &message, &to))
@@ -110,7 +110,8 @@ impl World {
         to: ShardId,
         message: &ShardMessage,
     ) {
-        let (at, number) = (self.now + delay, self.strays.len());
+        let at = self.now + delay;
+        let number = self.strays.len();
         self.strays.push((ShardId(place.shard), message.clone()));
         self.schedule(at, ShardAddress { shard: to.0, ..place }, ShardEvent::Stray { number });
     }

@@ -44,7 +44,8 @@ impl Writes {
                 }
             }
         }
-        let (node, chances) = (world.random_node(), [world.random.next(), world.random.next()]);
+        let node = world.random_node();
+        let chances = [world.random.next(), world.random.next()];
         let entries = chances.map(|chance| world.checks.consensus.safe_entry(node, chance));
         let [Some(FlushedEntry { group, position, bytes }), Some(other)] = entries else { return };
         let zeros = Stretch { group, start: position, bytes: vec![0; bytes as usize] };

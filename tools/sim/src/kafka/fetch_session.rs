@@ -34,7 +34,8 @@ struct Known {
 impl FetchSession {
     /// Leaves only the changes in a full request. Returns the session that its response belongs to.
     pub fn shorten(&self, connection: u64, request: &mut FetchRequest) -> FetchSession {
-        let (mut partitions, mut old) = (Vec::new(), self.partitions.clone());
+        let mut partitions = Vec::new();
+        let mut old = self.partitions.clone();
         for topic in &mut request.topics {
             topic.partitions.retain(|asked| {
                 let name = (topic.topic.clone(), topic.topic_id, asked.partition);

@@ -46,7 +46,8 @@ impl Identity {
 
     /// This member in one of its lives.
     pub fn speaker(&self, life: String) -> Speaker {
-        let (group, owner) = (self.group.clone(), self.owner().to_owned());
+        let group = self.group.clone();
+        let owner = self.owner().to_owned();
         Speaker { group, owner, life }
     }
 }

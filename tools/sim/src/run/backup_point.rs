@@ -205,7 +205,8 @@ impl Cutting<'_> {
             files.push(GroupFiles { segments, checkpoint, ..GroupFiles::new(group) });
             ends.insert(group, (node, end));
         }
-        let (formed, groups) = (&node_ids(&world.plan), world.plan.groups);
+        let formed = &node_ids(&world.plan);
+        let groups = world.plan.groups;
         let formed_level = world.releases.formed;
         let node = LastNode { node: NodeId(0), formed, groups, formed_level, segment_bytes };
         let progress =
@@ -253,7 +254,8 @@ impl Shards for Cutting<'_> {
     }
 
     fn ask(&mut self, shard: usize, _: u32) -> Option<Vec<GroupPoint>> {
-        let ((node, shard), delay) = (self.shards[shard], self.random.below(200 * MS));
+        let (node, shard) = self.shards[shard];
+        let delay = self.random.below(200 * MS);
         self.time_after(Duration::from_nanos(delay));
         let world = &self.run.world;
         let running = world.hosts[node].running().nth(shard)?;

@@ -44,7 +44,8 @@ pub struct Run {
 impl Run {
     /// The start of a run.
     pub fn new(options: &Options) -> Run {
-        let (mut world, mut clients) = (World::new(options), Clients::default());
+        let mut world = World::new(options);
+        let mut clients = Clients::default();
         let plan = world.plan.clone();
         let losses = Losses::new(options.seed, options.lie, &plan);
         for node in 0..world.hosts.len() {
@@ -110,7 +111,8 @@ impl Run {
         }
         let memory = Memory::new(options.seed, options.lie);
         memory.begin(&mut world);
-        let (network, backup) = (Network::default(), Backup::plan(options, &plan));
+        let network = Network::default();
+        let backup = Backup::plan(options, &plan);
         Run {
             world,
             network,
@@ -128,8 +130,8 @@ impl Run {
     pub fn run(mut self) -> Result<Report, String> {
         // Backups draw from a random generator of their own, so that they don't change the rest of
         // the run.
-        let (mut random, pause) =
-            (Random::new(self.seed ^ 0x63_7574), self.world.plan.faults_for / 4);
+        let mut random = Random::new(self.seed ^ 0x63_7574);
+        let pause = self.world.plan.faults_for / 4;
         let mut cut_at = random.around(pause);
         while self.world.phase != Phase::Done {
             self.step()?;

@@ -56,7 +56,8 @@ impl Run {
         if !world.is_cluster() && (goes_by_clock || plan.has_changes()) {
             return Ok(());
         }
-        let (node, back) = (world.random_node(), if world.is_cluster() { -off } else { off });
+        let node = world.random_node();
+        let back = if world.is_cluster() { -off } else { off };
         let off = world.random.pick(&[off, off, back]);
         world.hosts[node].set_clock_off(off, world.now);
         world.trace.event(world.now, &[35, node as u64], || {
@@ -79,7 +80,8 @@ impl Run {
 
 /// Chooses the links to take down, each as the sending and the receiving node.
 fn choose_links(world: &mut World) -> Vec<(usize, usize)> {
-    let (nodes, one) = (world.hosts.len(), world.random_node());
+    let nodes = world.hosts.len();
+    let one = world.random_node();
     let other = (one + 1 + world.random.below(nodes as u64 - 1) as usize) % nodes;
     let shape = match world.lie {
         Lie::NeedsAllVotes => 0,

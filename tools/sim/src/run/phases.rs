@@ -49,7 +49,8 @@ impl Run {
 
     /// Checks whether the present phase is over.
     pub fn check(&mut self) -> Result<(), String> {
-        let (healed_at, world) = (self.world.healed_at, &mut self.world);
+        let healed_at = self.world.healed_at;
+        let world = &mut self.world;
         match world.phase {
             Phase::Emptying => match world.checker().waste_on_full_disks() {
                 Some(why) => return self.check_again("freeing space", healed_at, &why),

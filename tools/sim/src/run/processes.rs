@@ -128,7 +128,8 @@ impl Run {
 
     /// Starts a node's process.
     pub fn start(&mut self, node: usize) -> Result<(), String> {
-        let (others, world) = (self.heard_by(node), &mut self.world);
+        let others = self.heard_by(node);
+        let world = &mut self.world;
         let seed = world.random.next();
         let now = world.clocks(node);
         if world.hosts[node].is_gone || world.hosts[node].node.is_some() || !world.may_start(node) {
@@ -150,12 +151,14 @@ impl Run {
             return Ok(());
         };
         let cluster = world.is_cluster();
-        let (release, formed_level) = (world.next_release(), world.releases.formed);
+        let release = world.next_release();
+        let formed_level = world.releases.formed;
         let life = Life { now, seed, release, formed_level };
         let host = &mut world.hosts[node];
         host.failed_at = None;
         host.starting_since = Some(world.now);
-        let (shards, disk) = (host.shards, &mut host.disk);
+        let shards = host.shards;
+        let disk = &mut host.disk;
         let started = Node::start(&world.plan, node, shards, disk, &discarded, life);
         let process = match started {
             Err(why) if !cluster && !host.rotten.is_empty() => {

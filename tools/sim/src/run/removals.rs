@@ -57,9 +57,11 @@ impl Run {
     /// Lets the copies go on that have waited enough, and may restart a leaving node whose removal
     /// has reached another stage.
     pub fn disturb_removal(&mut self) -> Result<(), String> {
-        let (world, removals) = (&mut self.world, &mut self.removals);
+        let world = &mut self.world;
+        let removals = &mut self.removals;
         world.events.push(world.now + PERIOD, Event::Fault(Fault::Removal));
-        let (layout, leaving) = (world.layout(), world.leaving_nodes());
+        let layout = world.layout();
+        let leaving = world.leaving_nodes();
         let members = layout.group_ids().filter_map(|id| world.checks.majority.members_of(id));
         let stage = layout.epoch + members.map(|members| members.version).sum::<u64>();
         let is_new_stage = std::mem::replace(&mut removals.stage, stage) != stage;

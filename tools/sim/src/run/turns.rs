@@ -73,7 +73,8 @@ impl Run {
             world.checker().check_replicas(place)?;
         }
         for (group, term) in elected {
-            let (away, world) = (self.away_from(node), &mut self.world);
+            let away = self.away_from(node);
+            let world = &mut self.world;
             world.checks.durability.elected(group, node, &away);
             let told = || format!("node {node} leads group {group} in term {term}");
             world.trace.event(world.now, &[10], told);
@@ -113,7 +114,8 @@ impl Run {
     }
 
     fn carry(&mut self, place: ShardAddress, output: Output) -> Result<(), String> {
-        let (world, node) = (&mut self.world, place.node);
+        let world = &mut self.world;
+        let node = place.node;
         match output {
             Output::Respond { connection, parts } => {
                 self.respond(place, connection, joined(&parts))?

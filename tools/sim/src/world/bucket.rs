@@ -86,7 +86,8 @@ impl World {
     ) -> Result<(), String> {
         let mean = if self.has_bucket_fault() { SECOND } else { self.tiers().request };
         let fails = self.is_bucket_away(place.node) || self.has_bucket_fault();
-        let (delay, number) = (self.random.around(mean), self.bucket.last_number + 1);
+        let delay = self.random.around(mean);
+        let number = self.bucket.last_number + 1;
         self.bucket.last_number = number;
         if let BucketRequest::Put { name, bytes } = &request {
             let token = if self.lie == Lie::NamesWithoutToken { 0 } else { name.token };
@@ -127,7 +128,8 @@ impl World {
             BucketStep::Answer { number } => self.answer_from_bucket(number),
             BucketStep::Outage if self.is_loaded() => {
                 self.after(self.tiers().outage_every, Event::Bucket(step));
-                let (node, until) = (self.random_node(), self.now + self.random.around(2 * SECOND));
+                let node = self.random_node();
+                let until = self.now + self.random.around(2 * SECOND);
                 let hit = if self.random.chance(50) { node..node + 1 } else { 0..self.hosts.len() };
                 self.bucket.away_until.extend(hit.map(|node| (node, until)));
                 let objects = &self.checks.packs.objects;
@@ -216,7 +218,8 @@ impl World {
     }
 
     fn maintain_bucket(&mut self, node: usize) -> Result<(), String> {
-        let (host, is_away) = (&self.hosts[node], self.is_bucket_away(node));
+        let host = &self.hosts[node];
+        let is_away = self.is_bucket_away(node);
         let first = host.running().next().filter(|_| host.paused_until <= self.now);
         let Some(facts) = first.and_then(|running| running.shard.bucket_facts()) else {
             return Ok(());
@@ -278,7 +281,8 @@ impl World {
         let is_loaded = self.is_loaded();
         let grace = self.tiers().grace;
         let objects = self.listed_packs();
-        let (packs, shelf) = (&mut self.checks.packs, &mut self.bucket.shelf);
+        let packs = &mut self.checks.packs;
+        let shelf = &mut self.bucket.shelf;
         if !is_loaded {
             packs.of_twins.clear();
         }
@@ -308,7 +312,8 @@ impl World {
     /// Simulates a *twin*: a backup that is restored beside the running cluster, and shares its
     /// bucket. The twin claims its objects until the faults stop.
     pub fn start_twin(&mut self, groups: &BTreeMap<RaftGroupId, Checkpoint>) -> Result<(), String> {
-        let (packs, doomed) = (&mut self.checks.packs, &self.bucket.shelf.doomed);
+        let packs = &mut self.checks.packs;
+        let doomed = &self.bucket.shelf.doomed;
         let original = packs.objects.keys().next().filter(|_| self.lie == Lie::KeepsOwner);
         for (group, state) in groups {
             if let Some(owner) = state.stores.packs.owner.or(original.map(|name| name.owner)) {

@@ -72,7 +72,8 @@ impl World {
 
     pub fn send_message(&mut self, place: ShardAddress, to: ShardId, message: ShardMessage) {
         let delay = self.random.around(MS / 20);
-        let (node, from) = (place.node, ShardId(place.shard));
+        let node = place.node;
+        let from = ShardId(place.shard);
         let Some(process) = &mut self.hosts[node].node else { return };
         let lane = process.mesh.entry((from.0, to.0)).or_default();
         lane.last_at = lane.last_at.max(self.now + delay);

@@ -150,7 +150,8 @@ impl World {
     ) -> Result<Option<Report>, String> {
         let wallclock = self.clocks(node).wallclock;
         let host = &mut self.hosts[node];
-        let (disk, is_full) = (&mut host.disk, host.full_until > self.now);
+        let disk = &mut host.disk;
+        let is_full = host.full_until > self.now;
         if self.lie == Lie::KeepsNoReserve {
             disk.dense.reserve = 0;
         }

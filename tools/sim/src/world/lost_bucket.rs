@@ -53,7 +53,8 @@ impl World {
         let orphans = self.checks.packs.only_in(&lost.objects);
         let before = std::mem::take(&mut lost.held);
         for (node, replica) in replicas(&self.hosts) {
-            let (host, log) = (&self.hosts[node], &replica.log);
+            let host = &self.hosts[node];
+            let log = &replica.log;
             if host.running().all(|running| running.shard.config().bucket == BucketState::Unproven)
             {
                 lost.warned.insert(node);

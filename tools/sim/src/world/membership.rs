@@ -113,7 +113,8 @@ fn is_made(change: &LayoutChange, from: &Layout, to: &Layout) -> bool {
 /// to the next.
 fn groups_are_bounded(steps: &[&[Layout]]) -> Result<(), String> {
     for step in steps.iter().filter(|step| step[1].groups.len() > step[0].groups.len()) {
-        let (known, next) = (step[0].groups.len(), &step[1]);
+        let known = step[0].groups.len();
+        let next = &step[1];
         // An operator adds one group at a time, and a topic adds one for each node.
         let is_asked = next.groups.len() == known + 1
             || step[0].groups_of(next.groups[known].nodes.len(), &[], true).is_empty();
@@ -200,7 +201,8 @@ impl World {
         let members = in_state(&layout, NodeState::Member);
         let draining = in_state(&layout, NodeState::Draining);
         let mut pick = |of: &[NodeId]| (!of.is_empty()).then(|| self.random.pick(of));
-        let (member, drained) = (pick(&members), pick(&draining));
+        let member = pick(&members);
+        let drained = pick(&draining);
         let is_shrinking = self.plan.lasting.removals && self.random.chance(60);
         match self.random.below(if is_shrinking { 5 } else { 12 }) {
             0..3 => spare.map(add),

@@ -96,8 +96,10 @@ impl World {
         others: &[usize],
         damage: &mut DamageAtStart,
     ) -> Result<Repaired, String> {
-        let (group, segment_bytes) = (damage.group, self.plan.segment_bytes);
-        let (mut written, mut outcome) = (Vec::new(), Repaired::Nothing);
+        let group = damage.group;
+        let segment_bytes = self.plan.segment_bytes;
+        let mut written = Vec::new();
+        let mut outcome = Repaired::Nothing;
         let mut votes = Vec::new();
         for &other in others {
             let [own, host] = self.hosts.get_disjoint_mut([node, other]).expect("two nodes");
@@ -122,7 +124,8 @@ impl World {
             }
         }
         self.trace.event(self.now, &[62, node as u64, damage.position().0], || {
-            let (entries, at) = (written.len(), damage.position());
+            let entries = written.len();
+            let at = damage.position();
             format!("node {node}: {entries} entries of group {group} mended at start, up to {at}")
         });
         for (at, slot) in votes {
@@ -130,7 +133,8 @@ impl World {
         }
         for (position, bytes) in &written {
             let host = &mut self.hosts[node];
-            let (segment, at) = (position.0 / segment_bytes, position.0 % segment_bytes);
+            let segment = position.0 / segment_bytes;
+            let at = position.0 % segment_bytes;
             host.disk.repair(group, SegmentId(segment), at, bytes);
             host.rotten.retain(|place| *place != (group, *position));
             let buffer = Buffer::copy_of(bytes);

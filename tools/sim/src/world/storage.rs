@@ -132,7 +132,8 @@ impl World {
         if !may_vote || !all_return || !self.is_loaded() || self.random.chance(40) {
             return;
         }
-        let (at, host) = (self.now + self.random.around(200 * MS), &mut self.hosts[receiver]);
+        let at = self.now + self.random.around(200 * MS);
+        let host = &mut self.hosts[receiver];
         host.stalled_until = host.stalled_until.max(at);
         self.crash_at(at, sender);
         let others = voters.iter().filter(|voter| ![sender, receiver].contains(voter));
@@ -215,7 +216,8 @@ impl World {
     }
 
     fn report_done(&mut self, place: ShardAddress, input: Input) {
-        let (ShardAddress { node, shard }, percent) = (place, self.plan.vote_crash_percent);
+        let ShardAddress { node, shard } = place;
+        let percent = self.plan.vote_crash_percent;
         match input {
             _ if self.hosts[node].node.is_none() => return,
             Input::JournalRead { .. } => self.read_ends(place),

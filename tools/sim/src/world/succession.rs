@@ -50,7 +50,8 @@ impl Heir {
             let index = LogIndex(entry.index.0 + u64::from(is_taken));
             (*group, Chain { index, crc: !entry.crc, ..*entry })
         });
-        let (claim, files) = (backup.restored.clone(), backup.files.clone());
+        let claim = backup.restored.clone();
+        let files = backup.files.clone();
         Heir { claim, files, last_entries: own.collect() }
     }
 
@@ -70,7 +71,8 @@ impl World {
         groups: &BTreeMap<RaftGroupId, Checkpoint>,
     ) -> Result<(), String> {
         let Some(newest) = self.note_backup(groups) else { return Ok(()) };
-        let (owner, mut shelf) = (newest.name.owner, Shelf::default());
+        let owner = newest.name.owner;
+        let mut shelf = Shelf::default();
         let own = self.bucket.shelf.claims.iter().filter(|(name, _)| name.owner == owner);
         shelf.claims.extend(own.cloned());
         for MadeBackup { name, restored, files } in self.bucket.backups.iter().cloned() {
@@ -98,7 +100,8 @@ impl World {
 
     /// Records a backup and builds its claim. Returns `None` if it needs no objects in the bucket.
     fn note_backup(&mut self, groups: &BTreeMap<RaftGroupId, Checkpoint>) -> Option<MadeBackup> {
-        let (mut restored, mut files) = (LiveObjects::default(), BackupFiles::default());
+        let mut restored = LiveObjects::default();
+        let mut files = BackupFiles::default();
         let catalog = groups.get(&CATALOG_GROUP)?.catalog.as_ref()?;
         files
             .entries
@@ -154,7 +157,8 @@ impl World {
     /// numbers. The copy must delete nothing. Its operator then ends it and runs `bucket adopt`,
     /// after which the original collects garbage.
     fn try_copy(&self, mut shelf: Shelf, newest: &MadeBackup) -> Result<(), String> {
-        let (objects, owner) = (self.listed_packs(), newest.name.owner);
+        let objects = self.listed_packs();
+        let owner = newest.name.owner;
         let mut copy = newest.restored.clone();
         copy.spans.iter_mut().for_each(|(_, span)| span.token = !span.token);
         let claim = |kind, now: u64| ClaimName::of(owner, (now / MS) as i64, kind, owner);
@@ -180,7 +184,8 @@ impl World {
         from: Option<&MadeBackup>,
         newest: &MadeBackup,
     ) -> Result<(), String> {
-        let (objects, gone) = (self.listed_packs(), newest.name.owner);
+        let objects = self.listed_packs();
+        let gone = newest.name.owner;
         let later = self.now + 2 * ALIVE_MS as u64 * MS;
         let name = |kind| ClaimName::of(HEIR, (later / MS) as i64, kind, gone);
         let last_entries = heir.last_entries.clone();

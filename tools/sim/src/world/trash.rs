@@ -20,7 +20,8 @@ impl World {
                 self.checker().check_purge(id, change.as_ref())?;
                 self.give_up_topic(id);
             }
-            let (counts, gone) = (&mut self.report.trash, gone.len() as u64);
+            let counts = &mut self.report.trash;
+            let gone = gone.len() as u64;
             match change {
                 Some(TrashChange::Put { .. }) => counts.deleted += 1,
                 Some(TrashChange::Restore(restoration)) => {

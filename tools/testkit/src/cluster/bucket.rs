@@ -65,7 +65,8 @@ impl Cluster {
     /// Deletes the objects that the leaders neither have nor may still add. Returns how many.
     pub fn collect_garbage(&mut self, owner: u64) -> usize {
         let told = Vec::from_iter(self.shards().flat_map(|(_, shard)| shard.group_packs()));
-        let (mut held, before) = (Held::default(), self.bucket.objects.len());
+        let mut held = Held::default();
+        let before = self.bucket.objects.len();
         told.iter().for_each(|it| it.spans.iter().for_each(|span| held.add(it.group, *span)));
         held.add_future(owner, &told.iter().map(|it| (it.group, it.next)).collect());
         self.bucket.objects.retain(|name, _| name.owner != owner || held.has(*name));
@@ -98,7 +99,8 @@ impl Cluster {
                 BucketEvent::Read { read, result: bucket.get(node, name, [range.start, range.end]) }
             }
         };
-        let (due, reads) = (self.now + bucket.delay_ms * MILLISECOND, &mut self.nodes[node].reads);
+        let due = self.now + bucket.delay_ms * MILLISECOND;
+        let reads = &mut self.nodes[node].reads;
         let place = reads.partition_point(|(other, _)| *other <= due);
         reads.insert(place, (due, Input::Bucket(Box::new(event))));
     }

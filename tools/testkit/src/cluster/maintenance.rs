@@ -145,7 +145,8 @@ impl Cluster {
             (0..self.nodes.len()).map(|node| self.tail_of(node, first)).collect();
         for (node, tail) in tails.iter().enumerate() {
             let differs = tail.iter().zip(&tails[0]).position(|(one, other)| one != other);
-            let (entries, others) = (tail.len(), tails[0].len());
+            let entries = tail.len();
+            let others = tails[0].len();
             assert!(
                 *tail == tails[0],
                 "node {node} ({entries} entries) differs from node 0 ({others}) at {differs:?}"

@@ -112,7 +112,9 @@ impl Cluster {
         others: &[usize],
     ) -> Option<Result<Repaired, String>> {
         let this = &mut self.nodes[node];
-        let (config, files, mut disk) = (this.config.clone(), this.disk.files(), this.disk.clone());
+        let config = this.config.clone();
+        let files = this.disk.files();
+        let mut disk = this.disk.clone();
         let mut source = disk.clone();
         let mut write = |target, at, bytes: &[u8]| {
             match target {
@@ -143,7 +145,8 @@ impl Cluster {
     /// A node that doesn't run gives another one the entries that are damaged there.
     pub fn give_at_start(&mut self, node: usize, to: usize) {
         let this = &self.nodes[node];
-        let (from, segment_bytes) = (this.config.node, this.config.segment_bytes);
+        let from = this.config.node;
+        let segment_bytes = this.config.segment_bytes;
         let mut source = this.disk.clone();
         let mut asked = Asked { cluster: self, node: to, from };
         give_held(&mut source, segment_bytes, RaftGroupId(0), &mut asked).expect("it can be asked");
@@ -212,7 +215,8 @@ impl Cluster {
 
     fn begin_anew(&mut self, node: usize, is_copy: bool) -> Result<Alone, String> {
         let this = &mut self.nodes[node];
-        let (config, files) = (this.config.clone(), this.files());
+        let config = this.config.clone();
+        let files = this.files();
         let last = LastNode {
             node: config.node,
             formed: &config.formed,

@@ -190,7 +190,8 @@ impl Cluster {
     /// Lets up to `ms` milliseconds pass from deadline to deadline, until `done`. Returns how many
     /// have passed.
     pub fn pass_until(&mut self, ms: u64, done: impl Fn(&Cluster) -> bool) -> u64 {
-        let (start, end) = (self.now, self.now + ms * MILLISECOND);
+        let start = self.now;
+        let end = self.now + ms * MILLISECOND;
         self.run_until_idle();
         while self.now < end && !done(self) {
             let deadlines = self.shards().filter_map(|(_, shard)| shard.next_deadline());

@@ -39,7 +39,8 @@ pub struct Socket {
 /// Turns each request with a node's time into a probe, which is answered alike and means nothing.
 /// Leaving it out would leave a gap in the serials.
 fn without_clocks(bytes: &[u8]) -> Bytes {
-    let (mut frames, mut out) = (Frames::new(bytes, bytes.len()), Vec::new());
+    let mut frames = Frames::new(bytes, bytes.len());
+    let mut out = Vec::new();
     while let Some(frame) = frames.cut().expect("a node sends valid frames") {
         let is_clock =
             frame.kind == FrameKind::Request && frame.payload[0] == RequestKind::Clock as u8;
@@ -149,7 +150,8 @@ impl Cluster {
             return;
         }
         let there = self.accept(to, ListenerId(0), "");
-        let (host, listener) = (String::new(), ListenerId(0));
+        let host = String::new();
+        let listener = ListenerId(0);
         self.tell(from, Input::ConnectionOpened { connection, host, listener });
         self.links.push([(from, connection), (to, there)]);
     }
@@ -182,7 +184,8 @@ impl Cluster {
         let socket = self.socket(connection);
         socket.unread.extend(frames);
         if !socket.paused && !socket.closed && !socket.unread.is_empty() {
-            let (node, frames) = (socket.node, std::mem::take(&mut socket.unread).into());
+            let node = socket.node;
+            let frames = std::mem::take(&mut socket.unread).into();
             self.tell(node, Input::Frames { connection, frames });
         }
     }

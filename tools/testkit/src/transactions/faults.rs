@@ -90,7 +90,8 @@ impl Cluster {
 
     /// How many entries the leader of a partition's group has applied.
     pub fn entries(&mut self, partition: Partition) -> u64 {
-        let (node, group) = (self.leader_of(partition), self.group_of(partition));
+        let node = self.leader_of(partition);
+        let group = self.group_of(partition);
         let groups = self.shard(node).expect("it leads").groups();
         groups.get(group).expect("it leads").log.applied().index.0
     }

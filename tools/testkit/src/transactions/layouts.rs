@@ -130,7 +130,8 @@ impl Cluster {
 
     /// Waits until the nodes lead the groups in turn, as a new cluster prefers, or for 5 seconds.
     fn wait_for_preferred_leaders(&mut self) {
-        let (until, count) = (self.now_ms() + 5000, self.node_count());
+        let until = self.now_ms() + 5000;
+        let count = self.node_count();
         for group in 0..self.config_of(0).groups {
             while self.leader_of_group(RaftGroupId(group)) != group as usize % count
                 && self.now_ms() < until

@@ -67,7 +67,9 @@ pub struct Producer {
 impl Producer {
     /// A producer that has no producer id yet.
     pub fn new(name: &str, protocol: Protocol) -> Producer {
-        let (name, sequences, added) = (name.into(), BTreeMap::new(), BTreeSet::new());
+        let name = name.into();
+        let sequences = BTreeMap::new();
+        let added = BTreeSet::new();
         Producer { name, protocol, timeout_ms: 60_000, id: -1, epoch: -1, sequences, added }
     }
 
@@ -156,8 +158,8 @@ impl Producer {
         to: Partition,
         records: &[NewRecord<'_>],
     ) -> Call<ProduceRequest> {
-        let (node, request) =
-            (cluster.leader_of(to), self.produce_request(cluster, &[to], records));
+        let node = cluster.leader_of(to);
+        let request = self.produce_request(cluster, &[to], records);
         cluster.send(node, self.protocol.version::<ProduceRequest>(), &request)
     }
 

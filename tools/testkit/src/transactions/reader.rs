@@ -34,7 +34,9 @@ pub fn fetch_request(of: Partition, from: i64, isolation: Isolation) -> FetchReq
 pub fn values_in(answer: &PartitionData, from: i64, isolation: Isolation) -> (Vec<String>, i64) {
     let bytes = answer.records.clone().unwrap_or_default();
     let mut listed = answer.aborted_transactions.clone().unwrap_or_default();
-    let (mut values, mut next, mut aborted) = (Vec::new(), from, BTreeSet::new());
+    let mut values = Vec::new();
+    let mut next = from;
+    let mut aborted = BTreeSet::new();
     for (range, header) in batches(&bytes) {
         next = header.last_offset() + 1;
         let begun = listed.extract_if(.., |it| it.first_offset < next);

@@ -46,7 +46,8 @@ impl Load {
 
     /// Starts it, and returns when its first records are there.
     fn begin(&self, nodes: &mut Nodes) -> Result<(Process, Look)> {
-        let (idle, rate) = (nodes.look()?, f64::from(self.mb.get()) / megabytes(1.0));
+        let idle = nodes.look()?;
+        let rate = f64::from(self.mb.get()) / megabytes(1.0);
         // `produce` would give each leader the same share, however few partitions it leads.
         let mut load = nodes.begin(&format!(
             "verify --topic load --idempotent --producers 1 --consumers 0 --record-bytes 1024 \
@@ -65,7 +66,8 @@ impl Load {
 
     /// The MB/s between two looks. It fails unless the load was as high and as even as planned.
     fn held(&self, first: &Look, last: &Look) -> Result<f64> {
-        let (rates, wanted) = (last.rates(first), f64::from(self.mb.get()));
+        let rates = last.rates(first);
+        let wanted = f64::from(self.mb.get());
         let sum = rates.iter().sum::<f64>();
         let mb = megabytes(sum);
         ensure!(mb >= 0.9 * wanted, "the topic took only {mb:.1} of {wanted} MB/s: lower --mb");
@@ -110,7 +112,8 @@ impl Shards {
         let (mut load, first) = self.load.begin(&mut nodes)?;
         let is_old = first.partitions.iter().all(|it| it.leader == BROKERS_PER_NODE);
         ensure!(is_old, "the topic used the second shard before it had any load");
-        let (mut last, mut even_since) = (first.clone(), None::<Look>);
+        let mut last = first.clone();
+        let mut even_since = None::<Look>;
         let is_over = |last: &Look, even_since: &Option<Look>| match even_since {
             Some(since) => last.at >= since.at + EVEN_FOR,
             None => last.at >= began + self.seconds,

@@ -71,13 +71,16 @@ impl Growth {
             let bytes = folders.iter().map(|folder| written(folder)).collect::<Result<Vec<_>>>()?;
             anyhow::Ok((bytes, now(), nodes.look()?))
         };
-        let ((bytes_then, then, first), (bytes, at, last)) = (look_later()?, look_later()?);
+        let (bytes_then, then, first) = look_later()?;
+        let (bytes, at, last) = look_later()?;
         nodes.check([&mut load])?;
         drop(load);
         let mut speeds =
             Vec::from_iter(bytes.iter().zip(bytes_then).map(|(a, b)| (a - b) / 1e6 / (at - then)));
         speeds.sort_by(f64::total_cmp);
-        let (idlest, busiest, cap) = (speeds[0], speeds[speeds.len() - 1], self.disk_mb.get());
+        let idlest = speeds[0];
+        let busiest = speeds[speeds.len() - 1];
+        let cap = self.disk_mb.get();
         ensure!(
             busiest >= CAPPED * cap as f64,
             "the disks didn't limit {column}, since none wrote over {busiest:.1} of {cap} MB/s: \

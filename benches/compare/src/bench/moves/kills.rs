@@ -59,9 +59,14 @@ impl Kills {
             self.rate
         ))?;
         pause(3.0)?;
-        let (wanted, first) = (self.moves.get() as usize, nodes.look()?);
-        let (mut counted, mut finished, mut kills, mut fruitless) = (0, 0, 0, 0);
-        let (mut halfway, mut span) = (first.clone(), 0.1_f64);
+        let wanted = self.moves.get() as usize;
+        let first = nodes.look()?;
+        let mut counted = 0;
+        let mut finished = 0;
+        let mut kills = 0;
+        let mut fruitless = 0;
+        let mut halfway = first.clone();
+        let mut span = 0.1_f64;
         while counted < wanted {
             if 2 * counted < wanted {
                 halfway = nodes.look()?;
@@ -84,7 +89,8 @@ impl Kills {
         let report = report.with_context(|| verify.ended().unwrap_or_default())?;
         let mut anomalies = report.0["anomalies"].as_object().into_iter().flatten();
         if let Some((name, found)) = anomalies.find(|(_, found)| found["records"] != 0) {
-            let (count, example) = (&found["records"], &found["examples"][0]);
+            let count = &found["records"];
+            let example = &found["examples"][0];
             bail!("after {finished} moves, verify found {count} records '{name}', as {example}");
         }
         ensure!(status.success(), "verify proves nothing: {}", report.0["failures"]);
@@ -110,7 +116,8 @@ impl Kills {
 /// Begins moves, and kills a node after a `delay` in seconds. Returns the partitions that have
 /// moved, and those that were moving just before the kill.
 fn round(nodes: &mut Nodes, verify: &mut Process, delay: f64) -> Result<(Vec<usize>, Vec<usize>)> {
-    let (groups, before) = (nodes.groups()?, nodes.look()?);
+    let groups = nodes.groups()?;
+    let before = nodes.look()?;
     let group = fastrand::choice(groups).context("the cluster has only Raft group 0")?.group;
     let chosen = fastrand::choose_multiple(0..PARTITIONS, AT_ONCE);
     let chosen = Vec::from_iter(chosen.iter().map(usize::to_string)).join(",");

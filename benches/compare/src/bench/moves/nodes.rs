@@ -103,7 +103,8 @@ impl Nodes {
 
     /// Runs `hutong` with these words until its JSON is complete.
     pub fn ask<T: DeserializeOwned>(&self, words: &str) -> Result<T> {
-        let (line, began) = (format!("./hutong {words} --json {}", self.to()), now());
+        let line = format!("./hutong {words} --json {}", self.to());
+        let began = now();
         loop {
             let said = output_of(&mut command(&line));
             match said.and_then(|said| Ok(serde_json::from_str(&said)?)) {

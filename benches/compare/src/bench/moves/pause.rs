@@ -58,7 +58,9 @@ impl Pause {
         pause(5.0)?;
         let began = now();
         pause(self.seconds)?;
-        let (before, mut copies, mut moves) = ((began, now()), Vec::new(), Vec::new());
+        let before = (began, now());
+        let mut copies = Vec::new();
+        let mut moves = Vec::new();
         for Group { group, leader_node } in (1..=rounds).map(|round| groups[round % 2]) {
             let began = now();
             let action = || nodes.tell(&format!("topic move load --to-group {group}"));
@@ -71,10 +73,12 @@ impl Pause {
         let errors = &Report::stop(neighbours)?.0["errors"];
         let is_clean = errors.as_object().is_some_and(|all| all.values().all(|count| count == 0));
         ensure!(is_clean, "requests of the neighbours have failed: {errors}");
-        let (calm, beside) = (p99(&[before], "--seconds")?, p99(&copies, "--mib")?);
+        let calm = p99(&[before], "--seconds")?;
+        let beside = p99(&copies, "--mib")?;
 
         // Transfers move a neighbour, too. So this load only keeps the nodes as busy as before.
-        let (mut neighbours, mut transfers) = (nodes.begin(&load)?, Vec::new());
+        let mut neighbours = nodes.begin(&load)?;
+        let mut transfers = Vec::new();
         let group = groups[rounds % 2].group;
         pause(1.0)?;
         for node in (1..=rounds).map(|round| groups[(rounds + round) % 2].leader_node) {

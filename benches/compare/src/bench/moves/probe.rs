@@ -49,7 +49,8 @@ impl Probe {
             socket.set_read_timeout(Some(TIMEOUT)).map(|()| socket)
         };
         let sockets = addresses.iter().map(connect).collect::<Result<Vec<_>, _>>();
-        let (sockets, (acks, inbox)) = (sockets.context("the probe can't connect")?, channel());
+        let sockets = sockets.context("the probe can't connect")?;
+        let (acks, inbox) = channel();
         thread::spawn(move || produce(&sockets, &acks).map_err(|why| acks.send(Err(why)).is_ok()));
         Ok(Probe(inbox))
     }
@@ -81,7 +82,8 @@ fn change(acks: &[Ack], node: usize) -> Option<Change> {
 }
 
 fn produce(sockets: &[TcpStream], acks: &Sender<Result<Ack>>) -> Result<()> {
-    let (request, mut index) = (request(), 0);
+    let request = request();
+    let mut index = 0;
     loop {
         match exchange(&sockets[index], &request).context("the probe got no response")? {
             0 => acks.send(Ok(Ack { at: now(), node: index + 1 })).ok().context("it has ended")?,
@@ -108,7 +110,8 @@ fn exchange(mut socket: &TcpStream, request: &[u8]) -> Result<i16> {
 /// A Produce request of version 3 with `acks=all`, and with one record that has no key or value.
 fn request() -> Vec<u8> {
     let sized = |bytes: Vec<u8>| [&(bytes.len() as u32).to_be_bytes()[..], &bytes].concat();
-    let (time, one) = (((now() * 1e3) as u64).to_be_bytes(), 1_u32.to_be_bytes());
+    let time = ((now() * 1e3) as u64).to_be_bytes();
+    let one = 1_u32.to_be_bytes();
     // The attributes and the last offset's delta, the times, no producer, and the records.
     let checked = [&[0; 6][..], &time, &time, &[0xff; 14], &one, &[12, 0, 0, 0, 1, 1, 0]].concat();
     // No leader epoch, and the format's version.

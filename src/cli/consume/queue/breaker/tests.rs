@@ -186,7 +186,8 @@ fn an_endpoint_that_is_not_reached_gets_no_further_jobs() {
     let mut world = BreakerWorld::new(8, 50);
     world.run(30, |_| (10, Unreached));
     assert_eq!(world.fetched, 8);
-    let (tries, now) = (world.tries.len(), world.now());
+    let tries = world.tries.len();
+    let now = world.now();
     world.breaker.set_port_down(true, now);
     world.run(30, |_| (10, Accepted));
     assert_eq!((world.tries.len(), world.breaker.outage(world.now()).as_secs()), (tries, 59));

@@ -114,7 +114,8 @@ impl ClassicWorld {
         // The timer is never too late.
         let deadlines =
             self.host.coordinator.classic_groups().filter_map(|(_, g)| g.next_deadline());
-        let (next, timer) = (deadlines.min(), self.host.coordinator.next_deadline());
+        let next = deadlines.min();
+        let timer = self.host.coordinator.next_deadline();
         assert!(next.is_none_or(|next| timer.is_some_and(|timer| timer <= next)));
     }
 
@@ -232,7 +233,8 @@ impl ClassicWorld {
             ClassicAnswer::Sync(Ok(synced)) => {
                 client.owns = synced.assignment.to_vec();
                 client.phase = Phase::Stable;
-                let (generation, name) = (client.generation, format!("client {number}"));
+                let generation = client.generation;
+                let name = format!("client {number}");
                 for partition in &self.clients[number].owns {
                     let key = (self.leaders, generation, *partition);
                     let owner = self.owners.entry(key).or_insert_with(|| name.clone());

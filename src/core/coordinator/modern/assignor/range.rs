@@ -18,8 +18,8 @@ pub(super) fn assign(plan: &AssignmentInput<'_>) -> Vec<PartitionSet> {
             (instance.is_none(), instance)
         });
         for (topic, partitions) in class.topics {
-            let (each, extra) =
-                (partitions as usize / subscribers.len(), partitions as usize % subscribers.len());
+            let each = partitions as usize / subscribers.len();
+            let extra = partitions as usize % subscribers.len();
             let mut next = 0..partitions;
             for (place, member) in subscribers.iter().enumerate() {
                 let quota = each + usize::from(place < extra);

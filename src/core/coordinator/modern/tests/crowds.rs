@@ -28,7 +28,8 @@ fn a_crowd_that_joins_is_given_its_partitions_together() {
     for _ in 0..4 {
         for number in 0..MEMBERS {
             let member = &rig.group.state().members()[&*name(number)].current;
-            let (epoch, owned) = (member.epoch, member.assigned.clone());
+            let epoch = member.epoch;
+            let owned = member.assigned.clone();
             let owned = Some(owned);
             let answer = rig.beat(Heartbeat { owned, ..staying(&name(number), epoch) });
             assert_eq!(answer.expect("it may stay").heartbeat_interval, Duration::from_secs(5));

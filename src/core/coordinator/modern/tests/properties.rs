@@ -147,7 +147,8 @@ impl ModernWorld {
     }
 
     fn leave(&mut self, client: usize, for_a_while: bool) {
-        let (id, is_in) = (self.id(client), self.clients[client].epoch > 0);
+        let id = self.id(client);
+        let is_in = self.clients[client].epoch > 0;
         let instance = self.clients[client].instance.clone();
         self.stop(client);
         let epoch = if for_a_while && instance.is_some() { -2 } else { -1 };
@@ -159,7 +160,8 @@ impl ModernWorld {
     }
 
     fn beat(&mut self, client: usize, lost: bool) {
-        let (id, state) = (self.id(client), self.clients[client].clone());
+        let id = self.id(client);
+        let state = self.clients[client].clone();
         if !state.alive {
             return;
         }
@@ -245,7 +247,8 @@ impl ModernWorld {
         let alike = running.iter().all(|n| self.clients[*n].wants_all)
             || running.iter().all(|n| !self.clients[*n].wants_all)
             || !b_wanted;
-        let (least, most) = (shares.iter().min().unwrap(), shares.iter().max().unwrap());
+        let least = shares.iter().min().unwrap();
+        let most = shares.iter().max().unwrap();
         assert!(!alike || most - least <= 1, "shares are equal: {shares:?}");
     }
 }

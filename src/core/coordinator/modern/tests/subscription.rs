@@ -126,7 +126,8 @@ fn expressions_that_are_none_or_explode_are_refused() {
 fn a_group_takes_only_so_many_expressions() {
     let mut rig = ModernRig::new(&[("a", 1)]);
     for number in 0..hutong_protocol::limits::CONSUMER_GROUP_REGEXES_MAX {
-        let (id, regex) = (format!("m{number}"), format!("a{{0,{}}}", number + 1));
+        let id = format!("m{number}");
+        let regex = format!("a{{0,{}}}", number + 1);
         rig.beat(matching(&id, &regex)).expect("it may join");
     }
     assert_eq!(rig.refused(matching("one", "b")), ErrorKind::InvalidRegularExpression);
@@ -153,7 +154,8 @@ fn heartbeats_to_find_all(regex: &str) -> usize {
         rig.catalog.set(&format!("{bits:064b}{bits:064b}{bits:064b}.{number}"), number, 1);
     }
     let all = Vec::from_iter((1..=200).map(|number| format!("{number}:0")));
-    let (mut answer, mut heartbeats) = (rig.beat(matching("one", regex)).expect("it may join"), 1);
+    let mut answer = rig.beat(matching("one", regex)).expect("it may join");
+    let mut heartbeats = 1;
     while answer.assignment != Some(parts(&all.join(" "))) {
         rig.after(1);
         answer = rig.stays("one", answer.member_epoch);

@@ -87,7 +87,8 @@ fn each_shard_of_a_new_cluster_leads_one_group() {
     for nodes in 1..=16 {
         for shards in 1..=64 {
             let layout = seen(&vec![shards; nodes], true);
-            let (led, held) = (led(&layout).concat(), held(&layout));
+            let led = led(&layout).concat();
+            let held = held(&layout);
             assert!(led.iter().all(|count| *count == 1), "{nodes} x {shards}: {led:?}");
             assert!(is_even(&held.concat()) && is_even(&by_node(&held)), "{nodes} x {shards}");
             assert_eq!(balanced(&layout).groups, layout.groups, "{nodes} x {shards}");

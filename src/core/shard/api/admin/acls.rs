@@ -143,7 +143,8 @@ impl Admin<'_> {
         let allowed = self.may_use_acls(&request.unknown_tagged_fields);
         let all = &self.control.catalog.access().acls;
         let mut acls = BTreeSet::new();
-        let (mut comparisons, mut room) = (0, ACLS_PER_CHANGE_MAX);
+        let mut comparisons = 0;
+        let mut room = ACLS_PER_CHANGE_MAX;
         let results = request.filters.iter().map(|asked| {
             let found = allowed.and(filter_of!(asked)).and_then(|filter| {
                 if comparisons >= ACL_COMPARISONS_MAX {

@@ -18,7 +18,8 @@ impl AdminRequests {
         catalog: &Catalog,
         groups: &RaftGroups,
     ) -> BucketHealth {
-        let (mut health, logs) = (self.bucket.clone(), || groups.iter().map(|group| &group.log));
+        let mut health = self.bucket.clone();
+        let logs = || groups.iter().map(|group| &group.log);
         if state == BucketState::None && logs().any(|log| log.needs_bucket(catalog)) {
             health.problems.push("the cluster has a bucket: start this node with --bucket".into());
         }

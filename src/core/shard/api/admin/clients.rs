@@ -39,7 +39,8 @@ impl Admin<'_> {
         rights.cluster().map_err(|code| (code, rights.message(code)))?;
         let wanted = wanted.map_err(|why| (ErrorCode::INVALID_REQUEST, why.to_string()))?;
         let nodes = self.cluster.addresses().iter().map(|address| address.node.0).collect();
-        let (mut page, mut items) = (ClientPage { nodes, ..ClientPage::default() }, 0);
+        let mut page = ClientPage { nodes, ..ClientPage::default() };
+        let mut items = 0;
         for listed in self.connections.clients_from(wanted.from) {
             if items >= CLIENTS_PAGE_ITEMS {
                 page.next = Some(listed.place);
@@ -83,7 +84,8 @@ impl Admin<'_> {
     /// A client's use of those topics that match the filter, and that the asking client may
     /// describe. Topics that were purged are left out, since their names are no longer known.
     fn describe_flows(&self, flows: &Flows, wanted: &WantedClients) -> Vec<TopicUse> {
-        let (catalog, now) = (&self.control.catalog, self.connections.now());
+        let catalog = &self.control.catalog;
+        let now = self.connections.now();
         let uses = flows.iter().filter_map(|flow| {
             let name = &*catalog.stored_topic(&flow.topic)?.name;
             let is_wanted = wanted.topic.as_ref().is_none_or(|wanted| wanted == name);

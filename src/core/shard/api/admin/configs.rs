@@ -113,7 +113,8 @@ impl Admin<'_> {
         request_context: RequestContext,
         request: &ListConfigResourcesRequest,
     ) {
-        let (kinds, catalog) = (&request.resource_types, &self.control.catalog);
+        let kinds = &request.resource_types;
+        let catalog = &self.control.catalog;
         let known = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
         let mut response = ListConfigResourcesResponse::default();
         if let Err(code) = self.rights().cluster() {
@@ -128,7 +129,8 @@ impl Admin<'_> {
                     response.config_resources.extend(resources);
                 }
             };
-            let (rights, groups) = (self.rights(), catalog.group_configs().ids());
+            let rights = self.rights();
+            let groups = catalog.group_configs().ids();
             let groups = groups.filter(|id| rights.may_list(ResourceKind::Group, id));
             list(GROUP, &mut groups.map(text));
             list(BROKER, &mut self.cluster.broker_ids().map(|id| text(&id.to_string())));
@@ -182,7 +184,8 @@ impl Admin<'_> {
     }
 
     fn broker_facts(&self) -> BrokerFacts {
-        let (config, catalog) = (self.config, &self.control.catalog);
+        let config = self.config;
+        let catalog = &self.control.catalog;
         let layout = catalog.layout();
         let coordinators = layout.group_ids().take(layout.formed_groups as usize);
         let replicas = coordinators.map(|group| layout.holders(group).len());
@@ -312,7 +315,8 @@ impl Admin<'_> {
         let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
         let asked = match kind {
             TOPIC => {
-                let (own, blank) = (&self.topic_named(name)?.config, TopicConfig::default());
+                let own = &self.topic_named(name)?.config;
+                let blank = TopicConfig::default();
                 let config = if replace_all { &blank } else { own };
                 let all = self.control.catalog.for_all_topics();
                 RequestedChanges::of_topic(config, changes, all).and_then(|asked| {

@@ -94,7 +94,8 @@ impl Admin<'_> {
             || (is_valid_software_name(&request.client_software_name)
                 && is_valid_software_name(&request.client_software_version));
         if named && request_context.version() >= SOFTWARE_NAME_FROM {
-            let (name, version) = (&request.client_software_name, &request.client_software_version);
+            let name = &request.client_software_name;
+            let version = &request.client_software_version;
             self.connections.note_library(request_context.connection(), name, version);
         }
         let error = if named { ErrorCode::NONE } else { ErrorCode::INVALID_REQUEST };
@@ -102,7 +103,8 @@ impl Admin<'_> {
         let mut response = api_versions_response(request_context.version(), error.code(), level);
         if level.is_some() {
             let catalog = &self.control.catalog;
-            let (version, epoch) = (catalog.transaction_version(), catalog.features_epoch());
+            let version = catalog.transaction_version();
+            let epoch = catalog.features_epoch();
             add_transaction_version(&mut response, version, epoch);
         }
         self.connections.respond(request_context, &response);
@@ -315,7 +317,8 @@ impl Admin<'_> {
         version: i16,
         asker: DescribingClient,
     ) -> EncodedTopics {
-        let (catalog, mut encoded) = (&self.control.catalog, EncodedTopics::new(version));
+        let catalog = &self.control.catalog;
+        let mut encoded = EncodedTopics::new(version);
         // Most partitions only differ from the others of their Raft group by their numbers, so
         // their description is built once and reused.
         let mut alike = FxHashMap::default();

@@ -39,7 +39,8 @@ impl Admin<'_> {
         request_context: RequestContext,
         request: &ElectLeadersRequest,
     ) {
-        let (catalog, denied) = (&self.control.catalog, self.rights().cluster().err());
+        let catalog = &self.control.catalog;
+        let denied = self.rights().cluster().err();
         let asked: Vec<(TopicName, Vec<i32>)> = match &request.topic_partitions {
             Some(named) => {
                 named.iter().map(|topic| (topic.topic.clone(), topic.partitions.clone())).collect()
@@ -53,9 +54,11 @@ impl Admin<'_> {
                 (TopicName(text(&topic.name)), needed.map(|(number, _)| number).collect())
             })),
         };
-        let (mut election, mut topics) = (Election::default(), Vec::new());
+        let mut election = Election::default();
+        let mut topics = Vec::new();
         for (name, numbers) in asked.into_iter().filter(|(_, numbers)| !numbers.is_empty()) {
-            let (topic, mut results) = (catalog.topic(name.as_bytes()), Vec::new());
+            let topic = catalog.topic(name.as_bytes());
+            let mut results = Vec::new();
             for number in numbers {
                 let group =
                     topic.and_then(|topic| place(topic, number)).map(|placement| placement.group);

@@ -82,7 +82,8 @@ impl Admin<'_> {
         let response = UpdateFeaturesResponse::default().with_results(results);
         let response = Response::UpdateFeatures(response.with_error_message(None));
         let deadline = self.deadline_after(request.timeout_ms);
-        let (requests, connections) = (&mut *self.requests, &mut *self.connections);
+        let requests = &mut *self.requests;
+        let connections = &mut *self.connections;
         let id = requests.begin(request_context, deadline, response, wanted.len(), connections);
         requests.answer_if_complete(id, connections);
         let mut raise = None;
@@ -105,7 +106,8 @@ impl Admin<'_> {
         update: &FeatureUpdateKey,
     ) -> Result<Option<FeatureAction>, AdminRefusal> {
         let refused = |why: String| Err((ErrorCode::INVALID_UPDATE_VERSION, why));
-        let (from, to) = (self.control.catalog.transaction_version(), update.max_version_level);
+        let from = self.control.catalog.transaction_version();
+        let to = update.max_version_level;
         let command = Command::SetTransactionVersion(to);
         match self.control.catalog.check(&command) {
             _ if to == from => Ok(None),
@@ -123,7 +125,8 @@ impl Admin<'_> {
     /// The feature level that an update asks for. `None` if the cluster has that level already.
     fn asked_level(&self, update: &FeatureUpdateKey) -> Result<Option<FeatureLevel>, AdminRefusal> {
         let refused = |why: String| Err((ErrorCode::INVALID_UPDATE_VERSION, why));
-        let (wanted, feature) = (update.max_version_level, update.feature.as_str());
+        let wanted = update.max_version_level;
+        let feature = update.feature.as_str();
         let (finalized, newest) = match feature {
             LEVEL_FEATURE => (self.control.catalog.level().0, self.config.release.level.0),
             GROUP_VERSION => (1, 1),

@@ -65,7 +65,8 @@ impl Admin<'_> {
         request_context: RequestContext,
         request: &DescribeLogDirsRequest,
     ) -> DescribeLogDirsResult {
-        let (mut topics, rights) = (Vec::new(), self.rights().of(request_context.into()));
+        let mut topics = Vec::new();
+        let rights = self.rights().of(request_context.into());
         // `hutong topic describe` names every topic, so a search in the list would be quadratic.
         let mut named: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
         for topic in request.topics.iter().flatten() {
@@ -161,7 +162,8 @@ impl Admin<'_> {
     }
 
     fn health(&self) -> NodeHealth {
-        let (overview, own) = (&self.cluster.overview, self.config.node);
+        let overview = &self.cluster.overview;
+        let own = self.config.node;
         // The cluster's overview only knows the connections of shard 0 to other nodes. So the nodes
         // that this shard's Raft groups can't reach are added.
         let unlinked = self.groups.iter().flat_map(|group| group.unlinked(self.now.time));

@@ -117,7 +117,8 @@ impl Admin<'_> {
         topics: Vec<TopicData>,
         groups: impl IntoIterator<Item = RaftGroupId>,
     ) {
-        let (request, mut missing) = (self.requests.quorum.next, 0);
+        let request = self.requests.quorum.next;
+        let mut missing = 0;
         let mut elsewhere = BTreeMap::<ShardId, Vec<RaftGroupId>>::new();
         for group in groups {
             let shard = shard_of_group(group, self.config.shards);

@@ -123,7 +123,8 @@ impl Admin<'_> {
             }
             _ => return Ok(()),
         };
-        let (key, now) = (QuotaKey::Partitions, self.connections.now());
+        let key = QuotaKey::Partitions;
+        let now = self.connections.now();
         if may_refuse && !self.quotas.debt(connection, key, now).is_zero() {
             self.quotas.throttled += 1;
             return Err(CatalogError::Throttled);
@@ -198,7 +199,8 @@ fn command_of(entry: &EntryData) -> Result<Command, AdminRefusal> {
 fn filter_of(
     request: &DescribeClientQuotasRequest,
 ) -> Result<impl Fn(&Entity) -> bool, AdminRefusal> {
-    let (mut wanted, mut any_name) = (Entity::default(), [false; 3]);
+    let mut wanted = Entity::default();
+    let mut any_name = [false; 3];
     for part in &request.components {
         let name = match (part.match_type, part._match.as_deref()) {
             (EXACT, Some(name)) => Some(name),

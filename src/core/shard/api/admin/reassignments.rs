@@ -158,8 +158,8 @@ impl Admin<'_> {
 
     /// A listed partition as Kafka describes it.
     fn describe_row(&self, row: &ReassignmentRow<'_>) -> OngoingPartitionReassignment {
-        let (catalog, placement) =
-            (&self.control.catalog, &row.topic.partitions[row.number as usize]);
+        let catalog = &self.control.catalog;
+        let placement = &row.topic.partitions[row.number as usize];
         let mut described =
             OngoingPartitionReassignment::default().with_partition_index(row.number);
         let replicas = match row.listed {
@@ -225,7 +225,8 @@ impl Admin<'_> {
         asked: &ReassignablePartition,
         request: &AlterPartitionReassignmentsRequest,
     ) -> Result<Option<MoveChange>, AdminRefusal> {
-        let (catalog, partition) = (&self.control.catalog, asked.partition_index);
+        let catalog = &self.control.catalog;
+        let partition = asked.partition_index;
         let found = catalog
             .topic(topic.as_bytes())
             .and_then(|topic| Some((topic.id, place(topic, partition)?)));
@@ -255,7 +256,8 @@ impl Admin<'_> {
                 }
             }
             None if replicas.len() != present.len() && !request.allow_replication_factor_change => {
-                let (now, then) = (present.len(), replicas.len());
+                let now = present.len();
+                let then = replicas.len();
                 let why = format!("The replication factor would change from {now} to {then}.");
                 return Err((ErrorCode::INVALID_REPLICATION_FACTOR, why));
             }
@@ -323,7 +325,8 @@ fn in_order_of_shards(commands: Vec<Option<Command>>) -> Vec<(usize, Command)> {
     parts.sort_by_cached_key(|(_, command)| {
         let Command::Move(MoveChange::Begin { target, .. }) = command else { return None };
         let assignment = target.assignment()?;
-        let (mut nodes, shard) = (assignment.nodes(), assignment.leading_shard());
+        let mut nodes = assignment.nodes();
+        let shard = assignment.leading_shard();
         nodes[1..].sort_unstable();
         let of_shard = rounds.entry(shard).or_default();
         let next = of_shard.len();

@@ -27,7 +27,8 @@ impl Admin<'_> {
         request_context: RequestContext,
         request: &AlterShareGroupOffsetsRequest,
     ) {
-        let (mut response, mut starts) = (AlterShareGroupOffsetsResponse::default(), Vec::new());
+        let mut response = AlterShareGroupOffsetsResponse::default();
+        let mut starts = Vec::new();
         let checked = match self.check_empty(&request.group_id) {
             Err((ErrorCode::NON_EMPTY_GROUP, _)) if self.names_only_new_topics(request) => Ok(true),
             checked => checked,
@@ -35,7 +36,8 @@ impl Admin<'_> {
         for asked in request.topics.iter().filter(|_| checked.is_ok()) {
             let topic = self.readable(&asked.topic_name);
             let partitions = asked.partitions.iter().map(|partition| {
-                let (number, offset) = (partition.partition_index, partition.start_offset);
+                let number = partition.partition_index;
+                let offset = partition.start_offset;
                 let code = match topic {
                     Err(code) => code,
                     Ok(topic) if place(topic, number).is_none() => {
@@ -86,7 +88,8 @@ impl Admin<'_> {
         request_context: RequestContext,
         request: &DeleteShareGroupOffsetsRequest,
     ) {
-        let (mut response, mut topics) = (DeleteShareGroupOffsetsResponse::default(), Vec::new());
+        let mut response = DeleteShareGroupOffsetsResponse::default();
+        let mut topics = Vec::new();
         let checked = self.check_empty(&request.group_id).and_then(|exists| match exists {
             true => Ok(()),
             false => Err((ErrorCode::GROUP_ID_NOT_FOUND, "There is no such share group.".into())),

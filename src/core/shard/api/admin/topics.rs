@@ -181,7 +181,8 @@ impl Admin<'_> {
     /// Logs that a new topic gets a different number of replicas than the client asked for.
     fn log_other_copies(&mut self, topic: &CreatableTopic, command: &Command) {
         let Command::CreateTopic { replication_factor: copies, .. } = command else { return };
-        let (name, asked) = (&**topic.name, topic.replication_factor);
+        let name = &**topic.name;
+        let asked = topic.replication_factor;
         if asked < 1 || asked == *copies || self.control.catalog.check(command).is_err() {
             return;
         }

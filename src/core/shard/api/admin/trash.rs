@@ -32,7 +32,8 @@ impl Admin<'_> {
     }
 
     fn describe_trashed(&self, trashed: &Trashed) -> DeletedTopic {
-        let (topic, config) = (&trashed.topic, self.control.catalog.broker_config());
+        let topic = &trashed.topic;
+        let config = self.control.catalog.broker_config();
         let mut told = DeletedTopic {
             id: topic.id,
             name: topic.name.to_string(),
@@ -94,7 +95,8 @@ impl Admin<'_> {
         request_context: RequestContext,
         request: &DeleteTopicsRequest,
     ) {
-        let (mut results, mut commands) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut commands = Vec::new();
         for (asked, again) in each_once(&request.topics, |asked| asked.topic_id) {
             let id = TopicId(*asked.topic_id.as_bytes());
             let trashed = if again { Err(named_twice()) } else { self.trashed(&id) };

@@ -72,7 +72,8 @@ impl Coordination<'_> {
         {
             return;
         }
-        let (id, committers) = (request.group_id.as_str(), &mut self.state.audited.committers);
+        let id = request.group_id.as_str();
+        let committers = &mut self.state.audited.committers;
         if committers.len() >= COMMITTERS_MAX {
             committers.clear();
         }
@@ -126,7 +127,8 @@ impl Coordination<'_> {
         title: &str,
         offsets: impl Iterator<Item = (FirstKey, i64)>,
     ) -> String {
-        let (mut live, mut deleted) = (Vec::new(), Vec::new());
+        let mut live = Vec::new();
+        let mut deleted = Vec::new();
         for (key, offset) in offsets {
             let key = self.catalog.present_key(key);
             let Some((topic, number)) = self.catalog.stored_partition(key) else { continue };

@@ -145,7 +145,8 @@ impl Coordination<'_> {
             })
             .collect();
         for (id, group) in coordinator.classic_groups() {
-            let (state, protocol_type) = (group.state.name(), &group.protocol_type);
+            let state = group.state.name();
+            let protocol_type = &group.protocol_type;
             listed.insert(id, GroupListing { state, protocol_type, group_type: CLASSIC });
         }
         if let Some(shares) = &group_of(self.groups, raft_group).log.leaders.queues.leader {
@@ -176,7 +177,8 @@ impl Coordination<'_> {
         let reply = Reply::DeleteGroups(DeleteGroupsResponse::default());
         let caller = self.wait(request_context, reply, Vec::new());
         let mut missing = Vec::new();
-        let (mut results, mut commands) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut commands = Vec::new();
         for (part, id) in request.groups_names.iter().enumerate() {
             let deleted = self.route(id).and_then(|raft_group| {
                 if is_share_group(self.catalog, &group_of(self.groups, raft_group).log, id) {

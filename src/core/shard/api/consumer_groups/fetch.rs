@@ -72,7 +72,8 @@ impl Coordination<'_> {
             let groups = request.groups.iter().map(|group| {
                 let answer =
                     OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
-                let (member, epoch) = (group.member_id.as_deref(), group.member_epoch);
+                let member = group.member_id.as_deref();
+                let epoch = group.member_epoch;
                 match self.stored(&group.group_id, member, epoch) {
                     Ok(stored) => {
                         let mut topics = self.topics(form, stored, group.topics.as_deref(), starts);

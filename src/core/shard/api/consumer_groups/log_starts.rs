@@ -224,7 +224,8 @@ impl Coordination<'_> {
     }
 
     fn send(&mut self, group: RaftGroupId, message: &LogStartsMessage) {
-        let (to, message) = (shard_of_group(group, self.config.shards), message.encode());
+        let to = shard_of_group(group, self.config.shards);
+        let message = message.encode();
         if to == self.config.shard {
             self.on_starts_message(group, &message, true);
         } else {
@@ -297,10 +298,12 @@ mod tests {
 
     #[test]
     fn bytes_stay_what_they_are() {
-        let (number, key) = (7, PartitionKey(4));
+        let number = 7;
+        let key = PartitionKey(4);
         let question = LogStartsMessage::Question { number, from: RaftGroupId(2), keys: vec![key] };
         let answer = LogStartsMessage::Answer { number, starts: vec![(key, 9)] };
-        let (number, list) = (&number.to_le_bytes()[..], &[1, 0, 0, 0, 4, 0, 0, 0][..]);
+        let number = &number.to_le_bytes()[..];
+        let list = &[1, 0, 0, 0, 4, 0, 0, 0][..];
         for (message, bytes) in [
             (question, [&[1][..], number, &[2, 0, 0, 0], list].concat()),
             (answer, [&[2][..], number, list, &9i64.to_le_bytes()].concat()),

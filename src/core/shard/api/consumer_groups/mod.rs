@@ -244,7 +244,8 @@ impl Coordination<'_> {
         let env = Env { now: self.now.time, topics, settings: &modern };
         let log = &mut self.groups.get_mut(raft_group).expect("route has found it").log;
         let coordinator = log.leaders.consumer_groups.leader.as_mut().expect("route has found it");
-        let (store, held_bytes) = (&log.stores.consumer_groups, coordinator.held_bytes());
+        let store = &log.stores.consumer_groups;
+        let held_bytes = coordinator.held_bytes();
         let context = ClassicContext { now: self.now, settings: &settings, store, held_bytes };
         let decided = decide(coordinator, context, &env);
         for (caller, answer) in coordinator.take_answers() {
@@ -330,7 +331,8 @@ impl Coordination<'_> {
         let WaitingRequest { request_context, reply, .. } = waiting;
         self.outputs.extend(self.state.audited.take(request_context, None));
         self.note_assignment(raft_group, &reply, &answer);
-        let (version, clients) = (request_context.version(), &mut *self.connections);
+        let version = request_context.version();
+        let clients = &mut *self.connections;
         match (reply, answer) {
             (Reply::Join, ClassicAnswer::Join(joined)) => {
                 clients.respond(request_context, &classic::join_response(version, joined))

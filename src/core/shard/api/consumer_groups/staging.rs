@@ -84,7 +84,8 @@ impl Coordination<'_> {
             let response = refused(request_context.version(), response, code);
             return self.connections.respond(request_context, &response);
         }
-        let (group, producer_id) = (request.group_id.to_string(), request.producer_id.0);
+        let group = request.group_id.to_string();
+        let producer_id = request.producer_id.0;
         let begun = self.begun_by(raft_group, &group, offsets.iter().map(|(key, _)| *key));
         let record = GroupRecord::OffsetsStaged { group, producer_id, number, offsets };
         let caller = self.wait(request_context, Reply::Stage(response), vec![raft_group]);

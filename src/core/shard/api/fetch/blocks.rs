@@ -182,7 +182,8 @@ impl Blocks {
         buffer: Option<Buffer>,
         outputs: &mut VecDeque<Output>,
     ) -> impl Iterator<Item = (BlockOf, Option<Buffer>)> + use<> {
-        let (mut whole, mut gathered) = (None, Vec::new());
+        let mut whole = None;
+        let mut gathered = Vec::new();
         match self.reads.remove(&read) {
             Some(DenseReadKind::Extent(of)) => {
                 let buffer = buffer.filter(|buffer| of.block.is_intact(of.key, buffer.bytes()));

@@ -153,7 +153,8 @@ impl Chunks {
 
     /// Reads further ahead after a reader has moved on to the next chunk.
     fn want_ahead(&mut self, used: &Chunk) {
-        let (group, mut last) = (used.group, used);
+        let group = used.group;
+        let mut last = used;
         for ahead in 1..=READ_AHEAD_CHUNKS {
             if !matches!(last.then, AfterChunk::More { .. }) {
                 return;
@@ -238,7 +239,8 @@ impl Chunks {
         let read = ReadId { purpose: ReadFor::Fetch, number: self.next_read };
         self.next_read += 1;
         let readers = reader.into_iter().collect();
-        let (start, end) = (position, Position(position.0 + bytes as u64));
+        let start = position;
+        let end = Position(position.0 + bytes as u64);
         let reading = ChunkRead { start, end, is_careful, until, readers, ahead, stale: false };
         self.reads.insert((group, read), reading);
         let user = DiskUser::Readers;
@@ -276,7 +278,8 @@ impl Chunks {
         let follows = self.kept.iter().any(|kept| kept.group == group && kept.end == chunk.start);
         let more = matches!(chunk.then, AfterChunk::More { .. }) && follows;
         if more && chunk.ahead < READ_AHEAD_CHUNKS && !self.holds(group, chunk.end) {
-            let (position, ahead) = (chunk.end, chunk.ahead + 1);
+            let position = chunk.end;
+            let ahead = chunk.ahead + 1;
             self.wanted.push(Ahead { group, position, ahead });
         }
         if self.kept.len() >= self.kept_max {
@@ -353,7 +356,8 @@ impl Chunk {
         ahead: u32,
         buffer: Buffer,
     ) -> Chunk {
-        let (group, bytes) = (judge.log.id, buffer.bytes());
+        let group = judge.log.id;
+        let bytes = buffer.bytes();
         let (end, behind) = scan(bytes, start, until, |head| !judge.is_stale(head, bytes, start));
         let then = match behind {
             Behind::More(bytes) => AfterChunk::More { bytes },

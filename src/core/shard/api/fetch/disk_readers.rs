@@ -65,7 +65,8 @@ mod tests {
 
     #[test]
     fn a_full_table_counts_the_rest_together_until_quiet_readers_make_room() {
-        let (mut readers, start) = (DiskReaders::default(), Time(0));
+        let mut readers = DiskReaders::default();
+        let start = Time(0);
         for client in 0..METRICS_READERS_MAX + 3 {
             readers.add(start, &client.to_string(), "t", 10);
         }

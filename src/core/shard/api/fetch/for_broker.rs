@@ -151,7 +151,8 @@ impl Fetches {
             }
         };
         let job = Job::new(Purpose::Broker(reader), progress);
-        let (id, before) = (self.jobs.insert(job), self.found.len());
+        let id = self.jobs.insert(job);
+        let before = self.found.len();
         self.run(id, now, context);
         self.found.drain(before..).next().map(|(_, found)| found)
     }

@@ -42,7 +42,8 @@ impl Fetches {
         is_throttled: bool,
         context: &FetchContext<'_>,
     ) -> FetchRoute {
-        let (id, epoch) = (request.session_id, request.session_epoch);
+        let id = request.session_id;
+        let epoch = request.session_epoch;
         if (id, epoch) == (NO_SESSION, NO_SESSION_EPOCH) {
             return FetchRoute::Alone;
         }
@@ -155,7 +156,8 @@ impl Fetches {
         while let Some((&(_, session_id), (name, group_id))) =
             self.session_cache.sleepers.range((key, 0)..).next().filter(|((of, _), _)| *of == key)
         {
-            let (name, place) = (name.clone(), (key, *group_id));
+            let name = name.clone();
+            let place = (key, *group_id);
             let (session, sleepers) = self.session_cache.get_mut(session_id).expect("a session");
             let part = session.rouse(&name, place, sleepers);
             let Some(id) = session.job else { continue };

@@ -226,7 +226,8 @@ impl Job {
         let missing = topic.err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         let committed_only = request.isolation_level == READ_COMMITTED;
         fetch.topics.push((named, partitions.len()));
-        let (rack, connection) = (request.rack_id.as_str(), fetch.request_context.connection());
+        let rack = request.rack_id.as_str();
+        let connection = fetch.request_context.connection();
         self.progress.parts.extend(partitions.map(|(partition, wanted)| {
             let placement = topic.ok().and_then(|topic| place(topic, partition));
             let error = match placement {

@@ -194,7 +194,8 @@ impl KnownReaders {
     fn note_part(&mut self, reader: ReaderId, part: &FetchPartition, next: Offset, now: Time) {
         let places = self.partitions.entry(part.asked.key).or_default();
         places.round = self.round;
-        let (list, first) = (&mut places.list, part.from());
+        let list = &mut places.list;
+        let first = part.from();
         let records = (next.0 - first.0).max(0) as u64;
         match list.binary_search_by_key(&reader, |place| place.reader) {
             Ok(at) => {
@@ -237,7 +238,8 @@ impl KnownReaders {
         connections: &Connections,
         now: Time,
     ) -> Option<Option<Position>> {
-        let (age, places) = (self.age?, self.partitions.get_mut(&partition.key)?);
+        let age = self.age?;
+        let places = self.partitions.get_mut(&partition.key)?;
         places.round = self.round;
         let list = &mut places.list;
         list.retain_mut(|place| {

@@ -165,7 +165,8 @@ fn find_in(
         },
         LARGEST_TIMESTAMP if partition.log_start() == end => OffsetLookup::Nothing,
         LARGEST_TIMESTAMP => {
-            let (search, until) = (Search::largest(log, partition), partition.high_watermark());
+            let search = Search::largest(log, partition);
+            let until = partition.high_watermark();
             let from = start_of(search.timestamp()).unwrap_or(until);
             OffsetLookup::Lookup { search, offsets: from..until, end }
         }

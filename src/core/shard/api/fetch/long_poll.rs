@@ -265,7 +265,10 @@ mod tests {
     fn wait(fetches: &mut Fetches, count: usize, deadline: Time) {
         let asked = RecordsWanted::all(PartitionKey(7), Offset(0));
         let part = |_| FetchPartition::new(0, None, ErrorCode::NONE, asked);
-        let (topics, session_id, opens_session, missing) = (Vec::new(), 0, false, 1);
+        let topics = Vec::new();
+        let session_id = 0;
+        let opens_session = false;
+        let missing = 1;
         let request_id = RequestId { connection: ConnectionId(1), sequence: 0 };
         let header =
             RequestHeader::decode(&[0, 1, 0, 4, 0, 0, 0, 0, 0xff, 0xff]).expect("a header");

@@ -244,7 +244,8 @@ impl Fetches {
     /// Continues a job until it is answered, or waits for more records or for the disk.
     fn run(&mut self, id: JobId, now: Time, context: &mut FetchContext<'_>) {
         self.jobs[id].follow_catalog(context);
-        let (is_crowded, progress) = (self.is_crowded(context.memory), &mut self.jobs[id].progress);
+        let is_crowded = self.is_crowded(context.memory);
+        let progress = &mut self.jobs[id].progress;
         if self.source.read(id, progress, is_crowded, &mut context.for_reading())
             && !(progress.reads.has_packed && self.waits_for_bucket(id, now, context))
         {
@@ -405,8 +406,8 @@ impl Fetches {
                 }
                 self.count(now, &job, fetch.request_context.connection(), context);
                 context.count_fetch(fetch, &job.progress.parts);
-                let (connection, key) =
-                    (fetch.request_context.connection(), QuotaKey::FetchedBytes);
+                let connection = fetch.request_context.connection();
+                let key = QuotaKey::FetchedBytes;
                 if context.quotas.spend(connection, key, job.progress.taken, now) {
                     context.quotas.throttle(connection, key, now, context.connections);
                 }

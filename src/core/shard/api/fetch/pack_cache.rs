@@ -425,7 +425,8 @@ impl PackCache {
 /// partitions of a fetch reach the end of a request together, so they also share the next one.
 fn group_into_requests(sorted: &[Prefetch], cell_bytes: u64) -> impl Iterator<Item = &[Prefetch]> {
     let groups = sorted.chunk_by(|prefetch, next| {
-        let (block, next_block) = (prefetch.of.block, next.of.block);
+        let block = prefetch.of.block;
+        let next_block = next.of.block;
         let is_same_cell = block.at / cell_bytes == next_block.at / cell_bytes;
         let is_near = next_block.at <= block.at + u64::from(block.bytes) + GAP_BYTES_MAX;
         prefetch.name == next.name && is_same_cell && is_near

@@ -57,7 +57,8 @@ impl Fetches {
         context: &mut FetchContext<'_>,
     ) -> bool {
         let prefetches = self.prefetches(id, context);
-        let (job, cache) = (&mut self.jobs[id], &mut self.source.packs);
+        let job = &mut self.jobs[id];
+        let cache = &mut self.source.packs;
         let is_cold = job.progress.parts.iter().any(|part| part.is_cold);
         let has_nothing = is_cold && !job.progress.may_end_early();
         let wait_ms =
@@ -110,7 +111,9 @@ impl Fetches {
         for part in parts {
             let group = part.group_id.and_then(|id| context.groups.get(id));
             let (Some(group), Some(reader)) = (group, &part.reader) else { continue };
-            let (log, key, next) = (&group.log, part.asked.key, reader.next_offset());
+            let log = &group.log;
+            let key = part.asked.key;
+            let next = reader.next_offset();
             let goes_on = part.is_cold || (part.error.is_none() && !reader.is_search());
             if !goes_on
                 || !log.settled.is_only_packed(key, next)

@@ -247,7 +247,8 @@ impl FetchPartition {
         search: &Search,
         offsets: Range<Offset>,
     ) -> FetchPartition {
-        let (key, goal) = (placement.key, ReadGoal::Timestamp(search.timestamp()));
+        let key = placement.key;
+        let goal = ReadGoal::Timestamp(search.timestamp());
         let asked =
             RecordsWanted { until: Some(offsets.end), ..RecordsWanted::all(key, offsets.start) };
         FetchPartition {

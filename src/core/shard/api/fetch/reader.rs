@@ -227,7 +227,8 @@ impl PartitionReader {
         if self.passed.is_some() {
             return false;
         }
-        let (header, previous_crc) = (entry.header, self.previous_crc);
+        let header = entry.header;
+        let previous_crc = self.previous_crc;
         self.passed = Some(DiskCursor { position: header.position, previous_crc });
         let head = EntryHead { header, crc: entry.crc };
         group.judge().proven(&[head], entry.data(0..entry.used_bytes())) == 1
@@ -336,7 +337,9 @@ impl PartitionReader {
                 self.scan = Some(group.log.journal.next_segment_start(scan));
                 continue;
             }
-            let (end, crc, previous_crc) = (entry.end(), entry.crc, entry.header.previous_crc);
+            let end = entry.end();
+            let crc = entry.crc;
+            let previous_crc = entry.header.previous_crc;
             let buffer = chunk.buffer.clone();
             let mine = entry.runs().find(|(run, _)| {
                 run.partition == self.key && run.batches > 0 && run.last_offset >= self.next
@@ -387,7 +390,8 @@ impl PartitionReader {
     /// the first offset that may be late enough. Returns whether the reader has moved.
     pub(super) fn skips_older(&mut self, from: impl FnOnce(Offset, i64) -> Offset) -> bool {
         let ReadGoal::Timestamp(wanted) = self.goal else { return false };
-        let (before, end) = (self.next, self.end);
+        let before = self.next;
+        let end = self.end;
         self.begin_again(from(before, wanted));
         self.end = end;
         self.next > before
@@ -421,7 +425,8 @@ impl PartitionReader {
         let late = record_batch::batches(&buffer.bytes()[place.clone()])
             .filter(|(_, batch)| batch.max_timestamp >= wanted || batch.max_timestamp < 0);
         for (range, _) in late {
-            let (start, end) = (place.start + range.start, place.start + range.end);
+            let start = place.start + range.start;
+            let end = place.start + range.end;
             self.bytes += range.len();
             self.disk_bytes += range.len();
             self.pieces.push(Piece { buffer: buffer.clone(), start, end });

@@ -23,8 +23,8 @@ pub(crate) fn answer_empty(
     session_id: i32,
     context: &mut FetchContext<'_>,
 ) {
-    let (version, correlation_id) =
-        (request_context.version(), request_context.header.correlation_id);
+    let version = request_context.version();
+    let correlation_id = request_context.header.correlation_id;
     let throttle_ms = context.connections.throttle_ms(request_context.connection());
     let encoder =
         FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, 0);
@@ -37,10 +37,11 @@ pub(crate) fn answer_empty(
 
 /// The response to a finished job.
 pub fn fetch_response(job: &Job, fetch: &Fetch, context: &FetchContext<'_>) -> Vec<ResponseSlice> {
-    let (version, correlation_id) =
-        (fetch.request_context.version(), fetch.request_context.header.correlation_id);
+    let version = fetch.request_context.version();
+    let correlation_id = fetch.request_context.header.correlation_id;
     let topics = fetch.topics.len();
-    let (code, session_id) = (ErrorCode::NONE, fetch.session_id);
+    let code = ErrorCode::NONE;
+    let session_id = fetch.session_id;
     let throttle_ms = context.connections.throttle_ms(fetch.request_context.connection());
     let mut encoder =
         FetchResponseEncoder::begin(version, correlation_id, throttle_ms, code, session_id, topics);

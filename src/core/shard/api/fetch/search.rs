@@ -73,7 +73,9 @@ impl Searches {
         log: &Log,
         partition: &Partition,
     ) -> bool {
-        let (pieces, next, end) = (reader.take_pieces(), reader.next_offset(), reader.end);
+        let pieces = reader.take_pieces();
+        let next = reader.next_offset();
+        let end = reader.end;
         if pieces.is_empty() && next < end {
             // The reader waits for the disk, the bucket or a repair.
             return false;
@@ -187,7 +189,9 @@ pub(crate) fn search_from(
 
 /// The largest timestamp up to `most` that an index states for committed records of a partition.
 fn guess(log: &Log, partition: &Partition, most: i64) -> Option<i64> {
-    let (key, start, end) = (partition.key, partition.log_start(), partition.high_watermark());
+    let key = partition.key;
+    let start = partition.log_start();
+    let end = partition.high_watermark();
     // The journal's timestamps only count for records that aren't settled yet. Compaction may have
     // removed settled records, and only the blocks reflect that.
     let in_journal = partition.journal_from()..end;

@@ -107,7 +107,8 @@ impl FetchSession {
         for topic in &request.topics {
             let named = NamedTopic::new(self.by_id, &topic.topic, topic.topic_id.as_bytes());
             for partition in &topic.partitions {
-                let (name, wanted) = ((named.clone(), partition.partition), wanted_of(partition));
+                let name = (named.clone(), partition.partition);
+                let wanted = wanted_of(partition);
                 if let Some(cached) = self.wake(&name, sleepers) {
                     cached.wanted = wanted;
                     continue;

@@ -28,8 +28,10 @@ impl RecordSource {
         context: &mut ReadContext<'_>,
     ) -> bool {
         let ReadProgress { budget, parts, taken, reads, .. } = progress;
-        let (is_only_part, bytes_max) = (parts.len() == 1, context.memory.fetch_response);
-        let (part, key) = (&mut parts[id.part], partition.key);
+        let is_only_part = parts.len() == 1;
+        let bytes_max = context.memory.fetch_response;
+        let part = &mut parts[id.part];
+        let key = partition.key;
         // If a lost dense file has left a gap in a compacted partition, the records before the gap
         // aren't served while another replica can fill it. The lost file may have replaced these
         // older blocks, which then hold values that were deleted long ago.
@@ -142,7 +144,8 @@ impl RecordSource {
         taken: &mut usize,
         reads: &mut Reads,
     ) -> bool {
-        let (key, packed) = (part.asked.key, &group.log.settled.packed);
+        let key = part.asked.key;
+        let packed = &group.log.settled.packed;
         let reader = part.reader.as_mut().expect("it has begun");
         reads.has_packed = true;
         if reader.skips_older(|offset, timestamp| packed.search_from(key, offset, timestamp)) {
@@ -185,7 +188,9 @@ impl RecordSource {
     pub(super) fn read_along(&mut self, progress: &ReadProgress, context: &mut ReadContext<'_>) {
         let groups = context.groups;
         let blocks = progress.parts.iter().filter(|part| !part.needs_block).filter_map(|part| {
-            let (group, key, reader) = (part.group_id?, part.asked.key, part.reader.as_ref()?);
+            let group = part.group_id?;
+            let key = part.asked.key;
+            let reader = part.reader.as_ref()?;
             let block = *groups.get(group)?.log.settled.manifest.find(key, reader.next_offset())?;
             block.is_scattered().then_some(BlockOf { group, key, block })
         });

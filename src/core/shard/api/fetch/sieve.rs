@@ -31,7 +31,8 @@ impl Sieve {
     pub fn add(&mut self, pieces: &[Piece], offsets: Range<Offset>, partition: &Partition) {
         let mut aborted = aborted_batches(pieces, offsets, partition).into_iter().peekable();
         for piece in pieces {
-            let (records, mut kept_from) = (piece.bytes(), 0);
+            let records = piece.bytes();
+            let mut kept_from = 0;
             for (range, batch) in record_batch::batches(records) {
                 let is_abort =
                     Marker::read(&records[range.clone()]).is_some_and(|marker| !marker.commit);
@@ -56,7 +57,8 @@ impl Sieve {
 
     fn keep(&mut self, piece: &Piece, part: Range<usize>) {
         if !part.is_empty() {
-            let (start, end) = (piece.start + part.start, piece.start + part.end);
+            let start = piece.start + part.start;
+            let end = piece.start + part.end;
             self.pieces.push(Piece { buffer: piece.buffer.clone(), start, end });
         }
     }
@@ -68,9 +70,11 @@ impl Sieve {
     /// offset. An empty batch wouldn't do, since kafkajs doesn't advance past one.
     pub(crate) fn stand_in(&self) -> Option<[u8; MARKER_BYTES]> {
         let (batch, _) = self.omitted_end?;
-        let (producer_id, epoch) = (batch.producer_id, batch.producer_epoch);
+        let producer_id = batch.producer_id;
+        let epoch = batch.producer_epoch;
         let marker = Marker { producer_id, epoch, commit: false, coordinator_epoch: -1 };
-        let (mut bytes, offset) = (marker.encode(batch.max_timestamp), batch.last_offset());
+        let mut bytes = marker.encode(batch.max_timestamp);
+        let offset = batch.last_offset();
         record_batch::set_base_offset_and_epoch(&mut bytes, offset, batch.leader_epoch);
         Some(bytes)
     }
@@ -139,7 +143,8 @@ mod tests {
         for (batch, offset) in bytes.chunks_mut(MARKER_BYTES).zip(0..) {
             record_batch::set_base_offset_and_epoch(batch, offset, 1);
         }
-        let (end, mut sieve) = (bytes.len(), Sieve::default());
+        let end = bytes.len();
+        let mut sieve = Sieve::default();
         bytes.resize(align_up(end), 0);
         let piece = Piece { buffer: Buffer::copy_of(&bytes), start: 0, end };
         sieve.add(&[piece], Offset(0)..Offset(count as i64), &Partition::new(PartitionKey(1)));

@@ -171,7 +171,8 @@ impl RecordSource {
             reader.begin_again(part.asked.offset);
         }
         progress.first = progress.first.min(id.part);
-        let (others, had) = (progress.taken - reader.bytes, reader.bytes);
+        let others = progress.taken - reader.bytes;
+        let had = reader.bytes;
         let is_overtaken = id.part == progress.first && others > 0;
         if let Some(budget) = progress.budget {
             let mut room = budget.bytes_max.saturating_sub(others);
@@ -238,7 +239,8 @@ impl RecordSource {
                     return progress.behind.put(id.part, group.log.id, position, true);
                 }
                 let by = FoundBy::Consumer { offset, key: part.asked.key };
-                let (repairs, outputs) = (&mut *context.repairs, &mut *context.outputs);
+                let repairs = &mut *context.repairs;
+                let outputs = &mut *context.outputs;
                 let comes = repairs.damaged(group, position, previous_crc, by, outputs);
                 // If the entry is still damaged after a repair, it isn't repaired again, because
                 // that could go on forever.

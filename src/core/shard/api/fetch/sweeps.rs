@@ -111,7 +111,8 @@ impl Sweeps {
         if self.expected.contains_key(&file) && self.listed_bytes < self.bytes_max {
             return;
         }
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for (of, _) in self.listed.iter().filter(|(of, _)| name(of) == file) {
             if count > 0 && bytes + of.block.read_bytes() > self.bytes_max {
                 break;

@@ -53,7 +53,8 @@ impl Moving<'_> {
         if !header.ends.is_empty() && self.catalog.level() < FeatureLevel::SOURCE_ENDS {
             return;
         }
-        let (term, stage) = (log.replica.term(), ArrivalStage::New { header, offer });
+        let term = log.replica.term();
+        let stage = ArrivalStage::New { header, offer };
         self.state.offers.insert(copy, Offered { source, serial, target, term, stage });
         self.measure_disk();
     }
@@ -97,7 +98,8 @@ impl Moving<'_> {
     /// Advances an offer through its stages as far as possible. Returns the answer once there is
     /// one.
     fn step(&mut self, moving: &Move, offered: &mut Offered) -> Option<Body> {
-        let (now, has_deadline) = (self.now, self.deadline_of(moving).is_some());
+        let now = self.now;
+        let has_deadline = self.deadline_of(moving).is_some();
         let log = &mut self.groups.get_mut(offered.target)?.log;
         if !matches!(offered.stage, ArrivalStage::Applied(_)) && log.has_unapplied_moves() {
             return None;
@@ -166,7 +168,8 @@ impl Moving<'_> {
         index: LogIndex,
     ) -> Option<Holding> {
         let log = &mut self.groups.get_mut(target)?.log;
-        let (voters, own) = (log.replica.voters(), log.replica.node());
+        let voters = log.replica.voters();
+        let own = log.replica.node();
         let is_in_sync =
             voters.iter().all(|node| *node == own || self.cluster.is_in_sync(target, *node));
         let is_everywhere = voters.iter().all(|node| log.replica.matched(*node) >= index);

@@ -31,7 +31,9 @@ impl RangeReading {
         found: &BrokerReadResult,
         from: Offset,
     ) -> Option<(CopiedRange, bool)> {
-        let (mut bytes, mut epoch, mut end) = (Vec::new(), None, from.0);
+        let mut bytes = Vec::new();
+        let mut epoch = None;
+        let mut end = from.0;
         for (batch, header) in found.batches().filter(|(_, header)| header.base_offset >= from.0) {
             // A range ends where the leader epoch changes, because it becomes one run, and a dense
             // file treats a run with two leader epochs as damaged.
@@ -93,7 +95,10 @@ impl Moving<'_> {
 
 /// Whether a copied range has only intact batches, which every replica of the target can replay.
 pub(super) fn is_intact(copied_range: &CopiedRange) -> bool {
-    let (all, mut next, mut epoch, mut end) = (&copied_range.batches, copied_range.from.0, None, 0);
+    let all = &copied_range.batches;
+    let mut next = copied_range.from.0;
+    let mut epoch = None;
+    let mut end = 0;
     for (place, header) in batches(all) {
         let batch = &all[place.clone()];
         let is_valid = (next..OFFSET_END).contains(&header.base_offset)

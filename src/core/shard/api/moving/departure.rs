@@ -222,7 +222,8 @@ impl Departure {
         let adoption = self.holding.and_then(|holding| holding.adoption);
         self.decided = match adoption.filter(|adoption| adoption.attempt == attempt) {
             Some(adoption) => {
-                let (target_term, arrived) = (adoption.term, adoption.index);
+                let target_term = adoption.term;
+                let arrived = adoption.index;
                 let handover = Handover { source_term: self.term, target_term, arrived };
                 Some(MoveChange::Finish { copy, attempt, handover })
             }
@@ -255,7 +256,8 @@ impl Departure {
         moving: &Move,
         holding: &Holding,
     ) -> Option<StateSnapshotPart> {
-        let (fenced, partition) = (self.fenced.as_mut()?, log.partitions.by_key(moving.from)?);
+        let fenced = self.fenced.as_mut()?;
+        let partition = log.partitions.by_key(moving.from)?;
         let (state_snapshot, sum) = fenced.state_snapshot.get_or_insert_with(|| {
             let state_snapshot =
                 log.state_snapshot(partition, self.placement, moving.copy).encode();
@@ -266,7 +268,8 @@ impl Departure {
             holding.draft.filter(|(other, at)| other == sum && *at < state_snapshot.len() as u64);
         let at = has.map_or(0, |(_, at)| at as usize);
         let end = state_snapshot.len().min(at + MOVE_PART_BYTES);
-        let (bytes, is_last) = (state_snapshot[at..end].to_vec(), end == state_snapshot.len());
+        let bytes = state_snapshot[at..end].to_vec();
+        let is_last = end == state_snapshot.len();
         Some(StateSnapshotPart {
             attempt: fenced.attempt,
             sum: *sum,
@@ -320,7 +323,8 @@ impl Moving<'_> {
 
     /// Takes the target's answer to an offer.
     pub(super) fn on_answer(&mut self, Envelope { copy, serial, body, .. }: Envelope) {
-        let (departure, now) = (self.state.departures.get_mut(&copy), self.now.time);
+        let departure = self.state.departures.get_mut(&copy);
+        let now = self.now.time;
         let Some(departure) = departure.filter(|own| own.serial == serial && own.holding.is_none())
         else {
             return;
@@ -355,7 +359,8 @@ impl Moving<'_> {
     }
 
     fn drive(&mut self, departure: &mut Departure, moving: &Move) {
-        let (now, deadline) = (self.now.time, self.deadline_of(moving));
+        let now = self.now.time;
+        let deadline = self.deadline_of(moving);
         let log = &mut self.groups.get_mut(departure.placement.group).expect("it is led").log;
         departure.follow_fence(log, moving, now);
         departure.keep_deadline(moving.copy, deadline, now);
@@ -373,7 +378,8 @@ impl Moving<'_> {
         if departure.decided.is_none() {
             departure.decide(partition, moving.copy, now);
         }
-        let (end, compacted) = (partition.high_watermark(), log.compacted_until(partition));
+        let end = partition.high_watermark();
+        let compacted = log.compacted_until(partition);
         let is_readable = log.owed_compaction(partition, self.catalog).is_none();
         if is_readable {
             departure.obstacle.take_if(|obstacle| *obstacle == Obstacle::Compaction);
@@ -421,7 +427,8 @@ impl Moving<'_> {
 
     /// Fences the partition, unless something is known that would keep the target from adopting it.
     fn fence_if_ready(&mut self, departure: &mut Departure, moving: &Move) {
-        let (source, now) = (departure.placement.group, self.now.time);
+        let source = departure.placement.group;
+        let now = self.now.time;
         let log = self.led(source).expect("it is led");
         if !departure.may_fence(log, moving, now, self.state.held_until) {
             return;
@@ -445,7 +452,8 @@ impl Moving<'_> {
         if self.catalog.level() < FeatureLevel::SOURCE_ENDS
             && log.partitions.by_key(moving.from).is_some_and(is_outdated)
         {
-            let (copy, why) = (moving.copy, Cancellation::Deadline);
+            let copy = moving.copy;
+            let why = Cancellation::Deadline;
             departure.decided = Some(MoveChange::Cancel { copy, why });
             let line = format!(
                 "the copy of {} may have values that compaction has removed since: begin the move \
@@ -472,7 +480,8 @@ impl Moving<'_> {
             }
             departure.obstacle = Some(Obstacle::Unreadable);
             if now.since(*departure.unreadable_since.get_or_insert(now)) >= READ_PATIENCE {
-                let (copy, why) = (moving.copy, Cancellation::Unreadable);
+                let copy = moving.copy;
+                let why = Cancellation::Unreadable;
                 departure.decided.get_or_insert(MoveChange::Cancel { copy, why });
             }
             return;
@@ -490,7 +499,8 @@ impl Moving<'_> {
     }
 
     fn offer(&mut self, departure: &mut Departure, moving: &Move, offer: Offer) {
-        let (from, now) = (departure.placement.group, self.now.time);
+        let from = departure.placement.group;
+        let now = self.now.time;
         let log = self.led(from).expect("it is led");
         let Some(partition) = log.partitions.by_key(moving.from) else { return };
         let header = self.header(departure, log, partition, &offer);

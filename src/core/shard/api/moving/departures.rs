@@ -58,7 +58,8 @@ impl Moving<'_> {
         for log in self.groups.iter_mut().map(|group| &mut group.log).filter(|log| is_led(log)) {
             let keys = log.stores.moves.arrivals().keys().copied();
             let deleted = keys.filter(|key| self.catalog.was_deleted(*key));
-            let (deadlines, end) = (log.stores.moves.deadlines(), log.journal.append_position());
+            let deadlines = log.stores.moves.deadlines();
+            let end = log.journal.append_position();
             let unerased = deadlines
                 .iter()
                 .filter(|(key, until)| until.is_none() && self.catalog.was_deleted(**key));
@@ -102,7 +103,9 @@ impl Moving<'_> {
                 self.catalog.stored_partition(moving.from).expect("it has a placement");
             let name = format!("partition {number} of topic {}", topic.name);
             let departure = Departure::new(name, placement, log.replica.term(), self.now.time);
-            let (name, from, to) = (&departure.name, placement.group, moving.target);
+            let name = &departure.name;
+            let from = placement.group;
+            let to = moving.target;
             self.log(
                 LogLevel::Info,
                 format!("{name} is moving from Raft group {from} to group {to}"),
@@ -119,7 +122,8 @@ impl Moving<'_> {
     fn end_departure(&mut self, copy: PartitionKey, departure: &Departure) {
         let Departure { name, placement, .. } = departure;
         if let Some(arrived) = self.catalog.placement(copy) {
-            let (from, to) = (placement.group, arrived.group);
+            let from = placement.group;
+            let to = arrived.group;
             self.log(
                 LogLevel::Info,
                 format!("{name} has moved from Raft group {from} to group {to}"),

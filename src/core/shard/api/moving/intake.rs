@@ -39,7 +39,8 @@ impl Fitting {
         offer: Offer,
         has_deadline: bool,
     ) -> Result<Option<Fitting>, Cancellation> {
-        let (key, store) = (moving.copy, &log.stores.moves);
+        let key = moving.copy;
+        let store = &log.stores.moves;
         let Some(copy) = log.partitions.by_key(key) else { return Ok(None) };
         if let Some(&Arrival::Adopted { attempt, inherited: 1.., .. }) = store.arrivals().get(&key)
         {

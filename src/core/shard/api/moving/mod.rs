@@ -171,7 +171,8 @@ impl Moving<'_> {
     }
 
     fn send(&mut self, group: RaftGroupId, envelope: &Envelope) {
-        let (to, message) = (shard_of_group(group, self.config.shards), envelope.encode());
+        let to = shard_of_group(group, self.config.shards);
+        let message = envelope.encode();
         if to == self.config.shard {
             return self.state.on_message(group, message, true);
         }

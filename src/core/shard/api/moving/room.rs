@@ -49,7 +49,8 @@ fn would_fill(DiskSpace { total, free }: DiskSpace, bytes: u64) -> bool {
 impl Moving<'_> {
     /// Whether the target of a move, which this shard leads, has room for the offered copied range.
     pub(super) fn room_for(&mut self, moving: &Move, header: &Header) -> RangeRoom {
-        let (key, now) = (moving.copy, self.now.time);
+        let key = moving.copy;
+        let now = self.now.time;
         let log = &self.groups.get(moving.target).expect("it is led").log;
         let Some(copy) = log.partitions.by_key(key) else { return RangeRoom::Enough };
         let packed_at_source = log.stores.moves.source_ends(key).merged(header.ends).packed;
@@ -126,7 +127,8 @@ impl Moving<'_> {
     /// Tells the groups of this shard whether their copies may keep uploaded records on the disk.
     /// Followers decide that for themselves, too.
     pub(super) fn watch_room(&mut self) {
-        let (catalog, groups) = (self.catalog, &mut *self.groups);
+        let catalog = self.catalog;
+        let groups = &mut *self.groups;
         self.state.too_full_since.retain(|copy, _| catalog.move_to(*copy).is_some());
         let is_crowded = self.disk_space.is_some_and(|space| exceeds(space, KEEPING_PERCENT_MAX));
         let mut has_packed_copy = false;

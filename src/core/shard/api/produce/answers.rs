@@ -126,7 +126,8 @@ pub(crate) fn encode_refusal(
     listener: ListenerId,
 ) {
     let message = message(&outcome);
-    let (version, correlation_id) = (header.api_version, header.correlation_id);
+    let version = header.api_version;
+    let correlation_id = header.correlation_id;
     let leader = || leaders.of(version, partition.topic, partition.partition);
     let wire = wire_outcome(outcome, message.as_deref(), leader);
     let mut encoder = ProduceResponseEncoder::begin(out, version, correlation_id, 1);

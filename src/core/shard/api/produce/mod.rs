@@ -227,10 +227,12 @@ impl<'a> Produce<'a> {
         self.state.decompressed_bytes += PRODUCE_DECOMPRESSED_BYTES_MAX - bytes_left;
         match checked {
             Ok((topic, checked)) => {
-                let (partition, records) = (only.partition, only.records.unwrap_or_default());
+                let partition = only.partition;
+                let records = only.records.unwrap_or_default();
                 // `tally_write` only works while the connection's input is being handled. A
                 // transactional request may have waited beyond that, so it is counted directly.
-                let (connection, bytes) = (request_id.connection, records.len());
+                let connection = request_id.connection;
+                let bytes = records.len();
                 if TRANSACTIONAL || !self.connections.tally_write(connection, &topic.id, bytes) {
                     self.count_write(request_id, &header, frame, &topic.id, bytes);
                 }
@@ -395,8 +397,8 @@ impl<'a> Produce<'a> {
                     }
                 }
                 Err(ProduceOutcome::Unchecked) => {
-                    let (request_context, slot) =
-                        (RequestContext { id: request_id, header }, (!silent).then_some(slot));
+                    let request_context = RequestContext { id: request_id, header };
+                    let slot = (!silent).then_some(slot);
                     let deadline = slot.map_or(Time::NEVER, |_| now.time.after_ms(wanted.wait_ms));
                     let origin =
                         BatchOrigin { request_context, frame: frame.clone(), deadline, slot };

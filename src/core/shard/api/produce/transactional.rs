@@ -65,8 +65,8 @@ impl Produce<'_> {
         }
         let log = &mut self.groups.at_mut(group).log;
         let producer = Producer { id: batch.producer_id, epoch: batch.producer_epoch };
-        let (protocol, parts) =
-            (protocol_of(header), &[TransactionPart::Partition(placement.first_key)]);
+        let protocol = protocol_of(header);
+        let parts = &[TransactionPart::Partition(placement.first_key)];
         let enrolment = Enrolment { id, producer, protocol, parts };
         match admitted(log, &enrolment, self.refusals) {
             Ok((_, pass)) => Ok(pass),

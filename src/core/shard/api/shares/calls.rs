@@ -273,7 +273,8 @@ impl Sharing<'_> {
     /// Resumes a request whose read is done.
     pub(super) fn on_found(&mut self, caller: Caller, found: Result<BrokerReadResult, ErrorCode>) {
         let Some(Phase::Reading(reading)) = self.phase(caller) else { return };
-        let (reading, mut call) = (reading.clone(), self.take(caller).expect("it was just seen"));
+        let reading = reading.clone();
+        let mut call = self.take(caller).expect("it was just seen");
         call.disk_waits += u32::from(call.has_records);
         // Other requests may have taken the records during the read. So this request checks the
         // same queue again, whatever the read has brought.
@@ -364,8 +365,8 @@ impl Sharing<'_> {
     }
 
     fn respond(&mut self, call: &mut Call) {
-        let (request_context, connection) =
-            (call.request_context, call.request_context.connection());
+        let request_context = call.request_context;
+        let connection = call.request_context.connection();
         // A session that has ended has lost its locks, so its records are left out of the response.
         let is_open = self.state.sessions.get_mut(call.owner).is_some();
         for part in &mut call.parts {
@@ -374,7 +375,8 @@ impl Sharing<'_> {
         self.count_reads(call);
         let has_changed = |part: &SharePart| !part.error.is_none() || part.taken.bytes() > 0;
         call.parts.retain(|part| part.acknowledged.is_some() || has_changed(part));
-        let (key, now) = (QuotaKey::FetchedBytes, self.now.time);
+        let key = QuotaKey::FetchedBytes;
+        let now = self.now.time;
         let bytes = call.parts.iter().map(|part| part.taken.bytes()).sum();
         if self.quotas.spend(connection, key, bytes, now) {
             self.quotas.throttle(connection, key, now, self.connections);
@@ -391,7 +393,8 @@ impl Sharing<'_> {
         endpoints.dedup();
         let error = told(call.refusal);
         let codes = partitions.iter().map(|partition| {
-            let ((acknowledged, _), (fetched, _)) = (partition.acknowledged, partition.fetched);
+            let (acknowledged, _) = partition.acknowledged;
+            let (fetched, _) = partition.fetched;
             if acknowledged.is_none() { fetched } else { acknowledged }
         });
         let (request_code, _) = error;
@@ -406,7 +409,8 @@ impl Sharing<'_> {
             endpoints: &endpoints,
         }
         .encode(&request_context.header);
-        let (mut response, mut at) = (Response::new(), 0);
+        let mut response = Response::new();
+        let mut at = 0;
         for splice in &frame.splices {
             response.bytes(&frame.bytes[std::mem::replace(&mut at, splice.at)..splice.at]);
             call.parts[splice.partition_index].taken.write(&mut response);

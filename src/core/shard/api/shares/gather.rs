@@ -91,7 +91,8 @@ impl Sharing<'_> {
         caller: Caller,
         call: &mut Call,
     ) -> Option<(ShareReadPurpose, BrokerRead)> {
-        let (at, group) = (call.at(), call.group.clone());
+        let at = call.at();
+        let group = call.group.clone();
         let part = &mut call.parts[at];
         if !part.is_read || !part.error.is_none() {
             return None;
@@ -116,7 +117,8 @@ impl Sharing<'_> {
             return None;
         }
         spot.from_start |= call.from_start;
-        let (place, committed_only) = (spot.place, spot.config.committed_only);
+        let place = spot.place;
+        let committed_only = spot.config.committed_only;
         let read = |offsets, bytes_max, since| BrokerRead {
             place,
             offsets,
@@ -301,7 +303,8 @@ impl Sharing<'_> {
         mut covered: std::ops::Range<i64>,
         batches: impl Iterator<Item = Batch<'b>> + Clone,
     ) -> Option<u64> {
-        let (at, group) = (call.at(), call.group.clone());
+        let at = call.at();
+        let group = call.group.clone();
         let spot = Spot::find(self.catalog, &group, call.parts[at].named)?;
         let mut opener = Opener::new(&mut self.state.opened, &spot, &self.config.memory);
         let goes_on = spot.with(self.groups, self.now, |live, env| {

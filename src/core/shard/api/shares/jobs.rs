@@ -47,7 +47,9 @@ impl<'a> Sharing<'a> {
     /// Answers a DescribeShareGroupOffsets request that asks for the unfinished records of queues.
     /// A malformed request gets no list.
     pub(super) fn tell_jobs(&mut self, request_context: RequestContext, field: &[u8]) {
-        let (mut lists, mut outlooks, mut work) = (JobLists::default(), Outlooks::new(), 0);
+        let mut lists = JobLists::default();
+        let mut outlooks = Outlooks::new();
+        let mut work = 0;
         if let Ok(JobsWanted { queues, from, ranges }) = JobsWanted::decode(field) {
             for named in queues.partitions {
                 let first = FirstRanges::new(from, ranges.into());
@@ -76,7 +78,8 @@ impl<'a> Sharing<'a> {
         let elsewhere = ErrorCode::NOT_LEADER_OR_FOLLOWER;
         let log = &self.groups.get(spot.place.group).ok_or(elsewhere)?.log;
         let env = spot.env(log, self.now).ok_or(elsewhere)?;
-        let (start, is_full) = (spot.start(log, self.now), log.refuses_records(0));
+        let start = spot.start(log, self.now);
+        let is_full = log.refuses_records(0);
         let priorities = match start.ok_or(elsewhere)? {
             Start::Ahead => return Err(ErrorCode::LEADER_NOT_AVAILABLE),
             Start::At(from) | Start::Search { from, .. } => {
@@ -98,7 +101,8 @@ impl<'a> Sharing<'a> {
         });
         let (fate, obstacle) = outlook.clone();
         let lacks_space = is_full && matches!(fate, JobFate::Letter(_));
-        let ((ranges, has_more), rules) = (first.finish(), env.rules);
+        let (ranges, has_more) = first.finish();
+        let rules = env.rules;
         Ok(JobList {
             ranges,
             has_more,
@@ -125,7 +129,8 @@ impl<'a> Sharing<'a> {
                 if spot.topic.config.takes_letters { JobFate::Stays } else { JobFate::Dropped };
             return (fate, None);
         }
-        let (catalog, group) = (self.catalog, spot.place.group);
+        let catalog = self.catalog;
+        let group = spot.place.group;
         let named = spot.letter_topic().map(str::to_owned);
         let refusal = |command: &Command| catalog.check(command).err().map(|why| why.to_string());
         let (topic, obstacle) =
@@ -139,7 +144,8 @@ impl<'a> Sharing<'a> {
                 Destination::Blocked(cure) => (named, Some(cure)),
                 Destination::Unlisted(command) => (named, refusal(&command)),
                 Destination::Missing => {
-                    let (id, share_group) = (TopicId(self.random.uuid()), spot.group.to_owned());
+                    let id = TopicId(self.random.uuid());
+                    let share_group = spot.group.to_owned();
                     let new = NewLetterTopic { id, share_group, source: spot.topic.id, group };
                     match catalog.checked_letter_topic(&new) {
                         Ok((name, _)) => (Some(name), None),
@@ -161,7 +167,9 @@ impl<'a> Sharing<'a> {
     /// The dead-letter topics of the share group `id` that the client may see. `namers` is filled
     /// on first use, and is reused for the other share groups of the same request.
     pub(super) fn letter_topics(&self, id: &str, namers: &mut Option<Namers<'a>>) -> LetterTopics {
-        let (catalog, rights, bookmark) = (self.catalog, self.rights(), bookmark_of(id));
+        let catalog = self.catalog;
+        let rights = self.rights();
+        let bookmark = bookmark_of(id);
         let named = catalog.group_configs().of_share(id).letter_topic.as_deref();
         let made = catalog.describe_letter_topics(id).map(|setting| setting.value);
         let made = made.as_deref().unwrap_or_default().split(',');
@@ -227,7 +235,8 @@ impl<'a> Sharing<'a> {
 }
 
 fn count_namers(catalog: &Catalog) -> Namers<'_> {
-    let (configs, mut namers) = (catalog.group_configs(), Namers::new());
+    let configs = catalog.group_configs();
+    let mut namers = Namers::new();
     for topic in configs.ids().filter_map(|id| configs.of_share(id).letter_topic.as_deref()) {
         *namers.entry(topic).or_default() += 1;
     }

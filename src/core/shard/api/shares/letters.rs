@@ -75,7 +75,8 @@ impl<'a> Sharing<'a> {
                     group: spot.place.group,
                 }),
             };
-        let (now, preparing) = (self.now.time, &mut self.state.preparing);
+        let now = self.now.time;
+        let preparing = &mut self.state.preparing;
         if preparing.get(&subscription).is_some_and(|again| now < *again) {
             return Err(None);
         }
@@ -104,7 +105,8 @@ impl<'a> Sharing<'a> {
         spot: &Spot<'_>,
         topic: &Topic,
     ) -> Result<PartitionKey, Obstacle> {
-        let (name, group) = (&topic.name, spot.place.group);
+        let name = &topic.name;
+        let group = spot.place.group;
         let mut beside = topic.partitions.iter().filter(|placement| placement.group == group);
         let count = beside.clone().count();
         if let Some(place) = beside.nth(spot.partition as usize % count.max(1)) {
@@ -180,7 +182,9 @@ impl<'a> Sharing<'a> {
                 offsets.start..offsets.end.min(log_start),
             ))));
         }
-        let (place, bytes_max, now) = (spot.place, Some(ENTRY_BYTES_TARGET), self.now.time);
+        let place = spot.place;
+        let bytes_max = Some(ENTRY_BYTES_TARGET);
+        let now = self.now.time;
         let read = BrokerRead { place, offsets, bytes_max, committed_only: false, since: None };
         let (fetches, mut context) = self.fetching();
         Some(fetches.read_for_broker(now, ReadFor::Letters(place.group, id), read, &mut context))
@@ -206,7 +210,8 @@ impl<'a> Sharing<'a> {
             // larger than its batch, unless that batch was compressed.
             let bytes = found.pieces.iter().map(|piece| piece.end - piece.start).sum();
             self.groups.get(raft_group).filter(|group| !group.log.refuses_records(bytes))?;
-            let (topic, group) = (&spot.topic.name, spot.group);
+            let topic = &spot.topic.name;
+            let group = spot.group;
             let source = &format!("{}/{}", self.cluster.id(), spot.topic.id);
             let origin = LetterSource { topic, partition: spot.partition, group, source };
             // Below this feature level, nodes of release 0.5.0 may be present. They can't move a
@@ -217,7 +222,8 @@ impl<'a> Sharing<'a> {
             };
             self.state.lines.wake(spot.named(), group);
             spot.with_letters(self.groups, self.now, |live, env| {
-                let (covered, now_ms) = (found.covered.clone(), env.now.wallclock.0);
+                let covered = found.covered.clone();
+                let now_ms = env.now.wallclock.0;
                 let batch = live.write_letters(origin, covered, found.batches(), now_ms, bytes_max);
                 (batch.is_some(), batch.map(|batch| Letters { partition, batch }))
             })

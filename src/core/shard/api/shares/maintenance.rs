@@ -68,7 +68,8 @@ impl Sharing<'_> {
         }
         let mut has_more = false;
         for at in 0..self.state.led.len() {
-            let (raft_group, now) = (self.state.led[at], self.now.time);
+            let raft_group = self.state.led[at];
+            let now = self.now.time;
             let Some(leader) = self.leader(raft_group) else { continue };
             leader.members.expire(now);
             if sweeps || has_changed {
@@ -151,7 +152,8 @@ impl Sharing<'_> {
             return false;
         }
         let ids = queue.into_iter().flat_map(|first| log.stores.queues.ids_from(first));
-        let (ids, slots) = (Vec::from_iter(ids.take(SLICE_ITEMS + 1)), log.partitions.slot_count());
+        let ids = Vec::from_iter(ids.take(SLICE_ITEMS + 1));
+        let slots = log.partitions.slot_count();
         let next = SweepCursor {
             queue: ids.get(SLICE_ITEMS).copied(),
             slot: slots.min(slot + SLICE_ITEMS),
@@ -184,8 +186,8 @@ impl Sharing<'_> {
     /// metrics count their records before any consumer comes. This only fills half of `QUEUES_MAX`,
     /// and leaves the rest to queues that consumers ask for.
     fn begin_unasked(&mut self, raft_group: RaftGroupId, slots: Range<usize>) {
-        let (catalog, log) =
-            (self.catalog, &self.groups.get(raft_group).expect("it has a leader").log);
+        let catalog = self.catalog;
+        let log = &self.groups.get(raft_group).expect("it has a leader").log;
         let partitions = log
             .partitions
             .within(slots)

@@ -152,7 +152,8 @@ impl Sharing<'_> {
         &self,
         request: &ShareGroupHeartbeatRequest,
     ) -> Result<Option<Vec<String>>, QueueRefusal> {
-        let (id, rights) = (&request.group_id, self.rights());
+        let id = &request.group_id;
+        let rights = self.rights();
         let (log, _) = route(self.catalog, self.groups, rights, id)?;
         check_ids(id, &request.member_id)?;
         let names = request.subscribed_topic_names.as_ref();
@@ -185,20 +186,22 @@ impl Sharing<'_> {
         request: &ShareGroupHeartbeatRequest,
         topics: Option<Vec<String>>,
     ) -> Result<ShareGroupHeartbeatResponse, (ErrorCode, String)> {
-        let (catalog, group, id) = (self.catalog, request.group_id.as_str(), &request.member_id);
-        let (config, epoch) = (catalog.group_configs().of_share(group), request.member_epoch);
+        let catalog = self.catalog;
+        let group = request.group_id.as_str();
+        let id = &request.member_id;
+        let config = catalog.group_configs().of_share(group);
+        let epoch = request.member_epoch;
         let response = ShareGroupHeartbeatResponse::default().with_member_id(Some(id.clone()));
-        let (until, host) = (
-            self.now.time.after_ms(config.session_ms),
-            self.connections.host(request_context.connection()),
-        );
+        let until = self.now.time.after_ms(config.session_ms);
+        let host = self.connections.host(request_context.connection());
         let members =
             &mut self.leader(catalog.coordinator_of(group)).expect("it was routed").members;
         if epoch == CLOSING_EPOCH {
             members.leave(group, id);
             return Ok(response.with_member_epoch(CLOSING_EPOCH));
         }
-        let (mut unsubscribed, mut interval_ms) = (Vec::new(), config.heartbeat_ms);
+        let mut unsubscribed = Vec::new();
+        let mut interval_ms = config.heartbeat_ms;
         let beat = Heartbeat { group, member: id, epoch, topics, until };
         let beaten = members.heartbeat(beat, |name| match catalog.topic(name.as_bytes()) {
             Some(topic) if catalog.share_groups().subscription(group, topic.id).is_some() => {

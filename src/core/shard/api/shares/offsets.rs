@@ -119,7 +119,8 @@ impl Sharing<'_> {
             ask_at: Time(0),
             asks: 0,
         };
-        let (mut room, mut namers) = (SHARE_OFFSETS_PER_REQUEST_MAX, None);
+        let mut room = SHARE_OFFSETS_PER_REQUEST_MAX;
+        let mut namers = None;
         for asked in &request.groups {
             let id = asked.group_id.to_string();
             let routed =
@@ -214,7 +215,8 @@ impl Sharing<'_> {
     }
 
     fn send_due_questions(&mut self) {
-        let (now, mut messages) = (self.now.time, Vec::new());
+        let now = self.now.time;
+        let mut messages = Vec::new();
         let waiting = self.state.questions.waiting.iter_mut();
         for (&request, question) in waiting.filter(|(_, question)| question.ask_at <= now) {
             question.ask_at = now.after_ms(ASK_MS);

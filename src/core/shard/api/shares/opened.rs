@@ -55,7 +55,8 @@ pub(super) struct Opener<'a> {
 
 impl<'a> Opener<'a> {
     pub fn new(opened: &'a mut Opened, spot: &Spot<'_>, memory: &MemorySizes) -> Opener<'a> {
-        let (partition, committed) = (spot.place.key, spot.config.committed_only);
+        let partition = spot.place.key;
+        let committed = spot.config.committed_only;
         let bytes_max = QUEUE_OPENED_BYTES_MAX.min(memory.fetch_response);
         Opener { opened, partition, committed, bytes_max, bytes: 0 }
     }

@@ -60,7 +60,8 @@ impl Sharing<'_> {
         flags: Flags,
         request: &ShareFetchRequest,
     ) {
-        let (said, epoch) = (said!(request), request.share_session_epoch);
+        let said = said!(request);
+        let epoch = request.share_session_epoch;
         let (caller, mut call) = self.begin_call(request_context, &request.group_id);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u32;
         call.deadline = self.now.time.after_ms(wait_ms);
@@ -130,7 +131,8 @@ impl Sharing<'_> {
         group: &'r Option<GroupId>,
         member: &'r Option<StrBytes>,
     ) -> Result<(&'r str, &'r str), QueueRefusal> {
-        let (group, member) = (group.as_ref().map_or("", |id| id), member.as_deref().unwrap_or(""));
+        let group = group.as_ref().map_or("", |id| id);
+        let member = member.as_deref().unwrap_or("");
         self.rights().group(group).map_err(|code| (code, "This needs Read on the group."))?;
         check_ids(group, member).map(|()| (group, member))
     }
@@ -171,7 +173,8 @@ impl Sharing<'_> {
         said: &Said<'_>,
     ) -> bool {
         let session = self.state.sessions.get_mut(owner).expect("it was just found");
-        let (lines, own) = (&mut self.state.lines, &mut session.partitions);
+        let lines = &mut self.state.lines;
+        let own = &mut session.partitions;
         if request.share_session_epoch == OPENING_EPOCH {
             std::mem::take(own).into_iter().for_each(|named| lines.leave(named, &session.group));
         }
@@ -234,7 +237,8 @@ impl Sharing<'_> {
     }
 
     fn acknowledge_all(&mut self, caller: Caller, call: &mut Call, said: &Said<'_>, flags: Flags) {
-        let (mut recorded, is_fetch) = (BTreeSet::new(), call.is_fetch());
+        let mut recorded = BTreeSet::new();
+        let is_fetch = call.is_fetch();
         for (named, batches) in said.iter().filter(|(_, batches)| !is_fetch || !batches.is_empty())
         {
             let mut part = self.part_of(*named);
@@ -284,7 +288,8 @@ impl Sharing<'_> {
         }
         session.renews |= flags.is_renewal;
         let start = stored.map_or(0, |queue| queue.start());
-        let (owner, member) = (call.owner, session.claimant);
+        let owner = call.owner;
+        let member = session.claimant;
         self.state.lines.wake(named, &call.group);
         spot.with(self.groups, self.now, |live, env| {
             live.acknowledge(env, owner, member, start, &all)
@@ -304,7 +309,8 @@ impl Sharing<'_> {
             }
         }
         call.parts.sort_by_key(|part| part.named);
-        let (connection, now) = (call.request_context.connection(), self.now.time);
+        let connection = call.request_context.connection();
+        let now = self.now.time;
         if self.quotas.must_wait_to_fetch(connection, now) {
             return self.quotas.throttle(connection, QuotaKey::FetchedBytes, now, self.connections);
         }

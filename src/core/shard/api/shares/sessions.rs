@@ -68,7 +68,8 @@ impl ShareSessions {
         let owner = self.find(group, member).unwrap_or(Owner(self.opened));
         self.opened += 1;
         let session = self.all.entry(owner).or_insert_with(|| {
-            let (group, member) = (Rc::<str>::from(group), Rc::<str>::from(member));
+            let group = Rc::<str>::from(group);
+            let member = Rc::<str>::from(member);
             self.by_name.entry(group.clone()).or_default().insert(member.clone(), owner);
             let claimant = SipHasher13::new().hash(member.as_bytes());
             ShareSession {

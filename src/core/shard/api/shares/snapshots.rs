@@ -25,7 +25,8 @@ impl Sharing<'_> {
     /// Answers a mirror's DescribeShareGroupOffsets request with snapshots of the queues that it
     /// names. A malformed request gets none.
     pub(super) fn tell_state_snapshots(&mut self, request_context: RequestContext, field: &[u8]) {
-        let (mut state_snapshots, mut bytes) = (Snapshots::default(), 0);
+        let mut state_snapshots = Snapshots::default();
+        let mut bytes = 0;
         if let Ok(WantedQueues { group, partitions }) = WantedQueues::decode(field) {
             for named in partitions {
                 let found = self.rights().group(&group);

@@ -76,7 +76,8 @@ impl<'a> Spot<'a> {
         let subscription = catalog.share_groups().subscription(group, topic.id)?;
         let place = place(topic, partition)?;
         let id = QueueId { partition: place.key, subscription: subscription.key };
-        let (config, version) = (catalog.group_configs().of_share(group), catalog.version);
+        let config = catalog.group_configs().of_share(group);
+        let version = catalog.version;
         let is_first = || {
             let first = catalog.share_groups().readers(topic.id).next();
             first.is_some_and(|(_, first)| first.key == subscription.key)
@@ -123,7 +124,8 @@ impl<'a> Spot<'a> {
 
     /// A warning for the log that names the queue, followed by `what`.
     pub(super) fn warning(&self, what: &str) -> Output {
-        let (Spot { group, partition, .. }, topic) = (self, &self.topic.name);
+        let Spot { group, partition, .. } = self;
+        let topic = &self.topic.name;
         let line =
             format!("share group {group:?} at partition {partition} of topic {topic} {what}");
         Output::Log { level: LogLevel::Warn, line }
@@ -166,7 +168,8 @@ impl<'a> Spot<'a> {
         let leader = log.leaders.queues.leader.as_ref().filter(|_| self.is_open(log))?;
         let number = leader.number(&log.stores.queues, self.id);
         let partition = log.partitions.by_key(self.place.key)?;
-        let (first, end) = (partition.log_start().0, self.end(partition));
+        let first = partition.log_start().0;
+        let end = self.end(partition);
         Some(match (number, self.altered(), self.config.reset) {
             (Some(number), ..) if number > self.version => Start::Ahead,
             (Some(number), ..) if number >= self.number() => Start::Begun,
@@ -199,7 +202,8 @@ impl<'a> Spot<'a> {
     /// `log`.
     pub(super) fn env(&self, log: &Log, now: Now) -> Option<Env<'a>> {
         let &QueueLeader { bounds, parked, .. } = log.leaders.queues.leader.as_deref()?;
-        let (config, partition) = (self.config, log.partitions.by_key(self.place.key));
+        let config = self.config;
+        let partition = log.partitions.by_key(self.place.key);
         let rules = Rules {
             lock_ms: config.lock_ms,
             deliveries_max: config.deliveries_max,
@@ -225,15 +229,17 @@ impl<'a> Spot<'a> {
     /// The queue's progress and counts, if this shard leads it. The start offset and the lag come
     /// from its committed state.
     pub(crate) fn state(&self, log: &Log, now: Now) -> Option<QueueState> {
-        let (stored, partition) =
-            (log.stores.queues.get(self.id)?, log.partitions.by_key(self.place.key)?);
-        let (leader, env) = (log.leaders.queues.leader.as_ref()?, self.env(log, now)?);
+        let stored = log.stores.queues.get(self.id)?;
+        let partition = log.partitions.by_key(self.place.key)?;
+        let leader = log.leaders.queues.leader.as_ref()?;
+        let env = self.env(log, now)?;
         let live = leader.live(self.id);
         let counts = live.map_or_else(
             || leader.load(self.id, stored, &env).count_records(&env),
             |live| live.count_records(&env),
         );
-        let (start, end) = (within(partition, stored.start()), partition.records_end().0);
+        let start = within(partition, stored.start());
+        let end = partition.records_end().0;
         // Deleted records only leave the committed state with the leader's next change, so the lag
         // is capped by the records that still exist.
         let lag = stored.lag(end).min((end - start).max(0) + counts.dying);
@@ -242,7 +248,8 @@ impl<'a> Spot<'a> {
             let at = if oldest.offset == start { now.wallclock.0 } else { oldest.seen_at };
             at.saturating_sub(oldest.timestamp).max(0)
         });
-        let (ready, waiting) = (counts.ready.min(lag), counts.waiting.min(lag));
+        let ready = counts.ready.min(lag);
+        let waiting = counts.waiting.min(lag);
         let held = match live {
             Some(live) if lag > 0 && self.may_hold() => (live.expired_until - start).max(0),
             _ => 0,

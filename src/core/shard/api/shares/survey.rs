@@ -98,7 +98,9 @@ impl QueueSurvey {
 impl Sharing<'_> {
     /// Goes on sampling the queues. Returns whether more work could follow at once.
     pub(super) fn survey(&mut self) -> bool {
-        let (survey, now, mut bytes) = (&mut self.state.survey, self.now.time, 0);
+        let survey = &mut self.state.survey;
+        let now = self.now.time;
+        let mut bytes = 0;
         if survey.idle_at <= now {
             survey.idle_at = now.after_ms(IDLE_ROUND_MS + survey.idle.len() as u32);
             survey.round.append(&mut survey.idle);
@@ -129,7 +131,8 @@ impl Sharing<'_> {
         self.log_warnings(&spot, state.unwrap_or_default());
         let start = state.filter(|state| state.lag > 0).map(|state| state.start);
         let is_idle = self.state.lines.get_mut(spot.named(), spot.group).is_none();
-        let (survey, place) = (&mut self.state.survey, spot.place);
+        let survey = &mut self.state.survey;
+        let place = spot.place;
         let read = |offsets, bytes_max, committed_only| BrokerRead {
             place,
             offsets,
@@ -167,10 +170,12 @@ impl Sharing<'_> {
         let survey = &mut self.state.survey;
         survey.is_reading = false;
         let PlannedRead { queue: id, read, count } = survey.reads.pop()?;
-        let (spot, found) = (Spot::of_queue(self.catalog, id)?, found.ok()?);
+        let spot = Spot::of_queue(self.catalog, id)?;
+        let found = found.ok()?;
         spot.with(self.groups, self.now, |live, env| {
             let Some(count) = count else {
-                let (offset, seen_at) = (found.covered.start, env.now.wallclock.0);
+                let offset = found.covered.start;
+                let seen_at = env.now.wallclock.0;
                 let timestamp = found.batches().next().map(|(_, batch)| batch.max_timestamp);
                 let timestamp = timestamp.filter(|timestamp| *timestamp >= 0);
                 live.oldest = timestamp.map(|timestamp| Oldest { offset, timestamp, seen_at });
@@ -189,7 +194,8 @@ impl Sharing<'_> {
     }
 
     fn log_warnings(&mut self, spot: &Spot<'_>, state: QueueState) {
-        let (survey, again) = (&mut self.state.survey, self.now.time.after_ms(WARNING_MS));
+        let survey = &mut self.state.survey;
+        let again = self.now.time.after_ms(WARNING_MS);
         let mut warn = |kind, what: String| {
             let key = (spot.id, kind);
             let may = survey.warnings < WARNINGS_MAX && !survey.warned.contains_key(&key);

@@ -175,7 +175,8 @@ impl Delivery<'_, '_> {
         covered: Range<i64>,
         batches: impl Iterator<Item = Batch<'c>>,
     ) -> bool {
-        let (mut reached, wanted) = (covered.start, self.step.records);
+        let mut reached = covered.start;
+        let wanted = self.step.records;
         for batch in batches.filter(|batch| !batch.header().is_control()) {
             let header = batch.header();
             self.live.skip(&self.step, reached..header.base_offset);
@@ -193,12 +194,13 @@ impl Delivery<'_, '_> {
     /// Acquires the available records among these `offsets` of a batch. Returns whether it has
     /// acquired all of them.
     fn take(&mut self, batch: Batch<'_>, offsets: Range<i64>) -> bool {
-        let (header, available) =
-            (batch.header(), self.live.available(&self.step, offsets.clone()));
+        let header = batch.header();
+        let available = self.live.available(&self.step, offsets.clone());
         if available == 0 {
             return true;
         }
-        let (call, taken) = (&*self.call, &self.call.parts[self.at].taken);
+        let call = &*self.call;
+        let taken = &self.call.parts[self.at].taken;
         let fitting = match &batch {
             Batch::Opened(open) => call.bytes_left / open.record_bytes(),
             Batch::Stored(..) if header.batch_bytes <= call.bytes_left => usize::MAX,
@@ -265,7 +267,8 @@ impl Delivery<'_, '_> {
     /// Chooses whether a batch is sent whole or as a slice, after `count` of its records were
     /// acquired.
     fn carry(&mut self, batch: Batch<'_>, count: usize) {
-        let (header, taken) = (batch.header(), &mut self.call.parts[self.at].taken);
+        let header = batch.header();
+        let taken = &mut self.call.parts[self.at].taken;
         taken.has_whole |= count == header.record_count as usize;
         if matches!(
             taken.carriers.get(&header.base_offset),
@@ -287,7 +290,8 @@ impl Delivery<'_, '_> {
                 match open.filter(|open| count * open.record_bytes() < place.len()) {
                     Some(open) => Carrier::Opened(open),
                     None => {
-                        let (start, end) = (piece.start + place.start, piece.start + place.end);
+                        let start = piece.start + place.start;
+                        let end = piece.start + place.end;
                         Carrier::Whole(Piece { buffer: piece.buffer.clone(), start, end })
                     }
                 }

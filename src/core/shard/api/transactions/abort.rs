@@ -54,7 +54,8 @@ impl Aborting {
 impl Transacting<'_> {
     /// Handles a WriteTxnMarkers request.
     pub fn abort(&mut self, request_context: RequestContext, request: &WriteTxnMarkersRequest) {
-        let (allowed, mut aborting) = (self.rights.cluster(), Aborting::default());
+        let allowed = self.rights.cluster();
+        let mut aborting = Aborting::default();
         for marker in &request.markers {
             let producer = Producer { id: marker.producer_id.0, epoch: marker.producer_epoch };
             let start = began_of(&marker.unknown_tagged_fields);
@@ -85,7 +86,8 @@ impl Transacting<'_> {
         }
         aborting.is_done = aborting.asked.iter().flatten().map(|abort| (*abort, false)).collect();
         let missing = aborting.is_done.keys().map(|(group, _)| *group).collect();
-        let (reply, until) = (Reply::Abort(aborting), self.now.time.after_ms(TRANSACTION_WAIT_MS));
+        let reply = Reply::Abort(aborting);
+        let until = self.now.time.after_ms(TRANSACTION_WAIT_MS);
         self.wait_or_respond(WaitingTransactionRequest { request_context, reply, missing, until });
     }
 
@@ -100,7 +102,8 @@ impl Transacting<'_> {
     ) -> Result<RaftGroupId, ErrorCode> {
         let PartitionPlacement { group, key, .. } = self.placement(topic, number)?;
         let meant = start.map(|start| self.number_at(group, key, producer.id, start));
-        let (caller, now) = (self.state.waitlist.next_caller(), self.now.time);
+        let caller = self.state.waitlist.next_caller();
+        let now = self.now.time;
         let leader = self.leader(group).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
         // The partition may still show the producer's previous transaction as open while the leader
         // has begun the next one. That newer transaction must not be aborted.

@@ -80,8 +80,8 @@ impl Transacting<'_> {
         attempt @ Attempt { request_context, .. }: Attempt<'_>,
         request: &EndTxnRequest,
     ) {
-        let (id, protocol) =
-            (request.transactional_id.as_str(), protocol_of(&request_context.header));
+        let id = request.transactional_id.as_str();
+        let protocol = protocol_of(&request_context.header);
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
         let coordinator = match self.route_recorded(id, Some(producer)) {
             Ok(coordinator) => coordinator,
@@ -105,7 +105,8 @@ impl Transacting<'_> {
         let Some(caller) = self.wait_with_id(attempt, Reply::End, coordinator, id) else {
             return;
         };
-        let (connection, commit) = (request_context.connection(), request.committed);
+        let connection = request_context.connection();
+        let commit = request.committed;
         let began = began_of(&request.unknown_tagged_fields).map(Wallclock);
         let end = EndRequest { id, producer, connection, commit, protocol, began };
         self.with(coordinator, |leader, context| leader.end(caller, end, context));
@@ -119,7 +120,8 @@ impl Transacting<'_> {
     ) {
         let id = request.v3_and_below_transactional_id.as_str();
         let routed = self.route_recorded(id, None);
-        let (mut coordinator, mut parts) = (routed, BTreeSet::new());
+        let mut coordinator = routed;
+        let mut parts = BTreeSet::new();
         let mut unmoved_at = self.read_barrier.proof(self.now).map(|proof| proof.at());
         let topics = request.v3_and_below_topics.iter().map(|topic| {
             let allowed = routed.and_then(|_| self.rights.topic(&topic.name));
@@ -255,7 +257,8 @@ impl Transacting<'_> {
         id: &str,
         producer: Producer,
     ) -> bool {
-        let (connection, has_waited) = (request_context.connection(), resumed.is_some());
+        let connection = request_context.connection();
+        let has_waited = resumed.is_some();
         let Some(leader) =
             self.leader(coordinator).filter(|leader| leader.doubts(id, producer, connection))
         else {
@@ -265,7 +268,8 @@ impl Transacting<'_> {
             leader.trust(id, connection);
             return false;
         }
-        let (reply, until) = (Reply::Watch(frame.clone()), self.now.time.after_ms(CLOSE_WAIT_MS));
+        let reply = Reply::Watch(frame.clone());
+        let until = self.now.time.after_ms(CLOSE_WAIT_MS);
         let waiting =
             WaitingTransactionRequest { request_context, reply, missing: vec![coordinator], until };
         self.state.wait(waiting, self.connections);
@@ -278,7 +282,8 @@ impl Transacting<'_> {
         request_context: RequestContext,
         reply: Reply,
     ) -> Caller {
-        let (missing, until) = (vec![coordinator], self.now.time.after_ms(TRANSACTION_WAIT_MS));
+        let missing = vec![coordinator];
+        let until = self.now.time.after_ms(TRANSACTION_WAIT_MS);
         self.state.wait(
             WaitingTransactionRequest { request_context, reply, missing, until },
             self.connections,
@@ -306,7 +311,8 @@ impl Transacting<'_> {
             self.respond(request_context, reply, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
         } else {
             let reply = Reply::Resume(frame.clone(), Vec::new());
-            let (missing, until) = (Vec::new(), self.now.time + BLOCK_WAIT_MAX);
+            let missing = Vec::new();
+            let until = self.now.time + BLOCK_WAIT_MAX;
             let waiting = WaitingTransactionRequest { request_context, reply, missing, until };
             let caller = self.state.wait(waiting, self.connections);
             self.state.without_id.push(caller);

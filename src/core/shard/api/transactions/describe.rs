@@ -152,8 +152,10 @@ impl Transacting<'_> {
         request_context: RequestContext,
         request: &DescribeTransactionsRequest,
     ) {
-        let (mut describing, mut missing) = (Describing::default(), Vec::new());
-        let (caller, mut seen) = (self.state.waitlist.next_caller(), BTreeSet::new());
+        let mut describing = Describing::default();
+        let mut missing = Vec::new();
+        let caller = self.state.waitlist.next_caller();
+        let mut seen = BTreeSet::new();
         for id in request.transactional_ids.iter().filter(|id| seen.insert(id.as_str())) {
             let described = self.route(id).and_then(|coordinator| {
                 let group = self.groups.get_mut(coordinator).expect("it has a leader here");
@@ -172,8 +174,8 @@ impl Transacting<'_> {
             let state = described.unwrap_or_else(refused);
             describing.states.push(state.with_transactional_id(id.clone()));
         }
-        let (reply, until) =
-            (Reply::Describe(describing), self.now.time.after_ms(DESCRIBE_WAIT_MS));
+        let reply = Reply::Describe(describing);
+        let until = self.now.time.after_ms(DESCRIBE_WAIT_MS);
         self.wait_or_respond(WaitingTransactionRequest { request_context, reply, missing, until });
     }
 

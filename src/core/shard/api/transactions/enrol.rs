@@ -61,7 +61,9 @@ impl Transacting<'_> {
         else {
             return true;
         };
-        let (mut producer, mut parts, mut last_topic) = (None, PartsByGroup::new(), 0);
+        let mut producer = None;
+        let mut parts = PartsByGroup::new();
+        let mut last_topic = 0;
         let found = request.partitions().map_while(Result::ok).filter_map(|partition| {
             let topic = find_topic(self.catalog, request.by_id, &partition, &mut last_topic)?;
             let placement = topic.partitions.get(usize::try_from(partition.partition).ok()?)?;
@@ -91,7 +93,8 @@ impl Transacting<'_> {
         group: RaftGroupId,
     ) -> Option<Result<u64, ErrorCode>> {
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
-        let (id, parts) = (request.transactional_id.as_str(), &[TransactionPart::Offsets(group)]);
+        let id = request.transactional_id.as_str();
+        let parts = &[TransactionPart::Offsets(group)];
         let all = PartsByGroup::from([(group, parts.to_vec())]);
         if !self.enrol(attempt, id, producer, &all, TRANSACTION_WAIT_MS) {
             return None;
@@ -118,8 +121,10 @@ impl Transacting<'_> {
         if id.len() > TRANSACTIONAL_ID_BYTES_MAX || resumed.is_some() {
             return true;
         }
-        let (now, coordinator) = (self.now, self.catalog.coordinator_of(id));
-        let (caller, until) = (self.state.waitlist.next_caller(), now.time.after_ms(wait_ms));
+        let now = self.now;
+        let coordinator = self.catalog.coordinator_of(id);
+        let caller = self.state.waitlist.next_caller();
+        let until = now.time.after_ms(wait_ms);
         let mut missing = Vec::new();
         for (group, parts) in parts {
             let enrolment =

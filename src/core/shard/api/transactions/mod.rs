@@ -112,7 +112,8 @@ impl Transacting<'_> {
         self.exchange(is_serving);
         for index in self.groups.indexes() {
             let group = self.groups.at_mut(index);
-            let (id, leader) = (group.log.id, group.log.leaders.transactions.leader.as_mut());
+            let id = group.log.id;
+            let leader = group.log.leaders.transactions.leader.as_mut();
             for (caller, answer) in leader.map(|leader| leader.take_answers()).unwrap_or_default() {
                 self.answered(id, caller, answer);
             }

@@ -151,10 +151,13 @@ impl Login<'_> {
         let Proof::Checking { token, user, check } = &self.exchange(connection)?.proof else {
             return None;
         };
-        let (token, user, check) = (*token, user.clone(), check.clone());
+        let token = *token;
+        let user = user.clone();
+        let check = check.clone();
         // An address with many failed logins may be guessing passwords. It doesn't get the
         // shortcut, so each guess must wait for the slow check.
-        let (host, now) = (&self.sessions.client(connection)?.host, self.audit.now.time);
+        let host = &self.sessions.client(connection)?.host;
+        let now = self.audit.now.time;
         if let (Some(user), LoginCheck::Password { password, credential }) = (user, &check)
             && *self.checks.failures_of(host, now) <= FAILURES_FEW
             && self.checks.passwords.get(&user) == Some(&self.digest(password, credential))

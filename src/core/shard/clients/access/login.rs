@@ -135,7 +135,8 @@ impl Login<'_> {
 
     /// Answers a SaslHandshake request.
     pub fn handshake(&mut self, request_context: RequestContext, request: &SaslHandshakeRequest) {
-        let (connection, now) = (request_context.connection(), self.audit.now.time);
+        let connection = request_context.connection();
+        let now = self.audit.now.time;
         let Some(session) = self.sessions.get_mut(connection) else { return };
         let listener = self.audit.config.access.listeners.get(session.client.listener.0 as usize);
         let mut response = SaslHandshakeResponse::default();
@@ -177,7 +178,8 @@ impl Login<'_> {
     /// Handles a SaslAuthenticate request.
     pub(crate) fn authenticate(&mut self, request_context: RequestContext, bytes: &[u8]) {
         if let Some(&mut Exchange { mechanism, .. }) = self.exchange(request_context.connection()) {
-            let (request_id, header) = (request_context.id, Some(request_context.header));
+            let request_id = request_context.id;
+            let header = Some(request_context.header);
             return self.on_token(Token { request_id, header, mechanism }, bytes);
         }
         let why = "No login is under way: it begins with a handshake on a listener with SASL.";
@@ -213,7 +215,8 @@ impl Login<'_> {
     /// Ends a login whose client has proved that it is `user`. `valid` is for how long the proof
     /// holds, and `last` is the mechanism's final message to the client.
     pub(super) fn accept(&mut self, token: Token, user: &str, last: &str, valid: Option<Duration>) {
-        let (connection, now) = (token.request_id.connection, self.audit.now.time);
+        let connection = token.request_id.connection;
+        let now = self.audit.now.time;
         let Some(session) = self.sessions.get_mut(connection) else { return };
         let is_again = session.logged_in.is_some();
         if !is_user_name(user) {
@@ -259,7 +262,8 @@ impl Login<'_> {
     /// Delays the error of a failed login, so that a client that tries again at once causes little
     /// load.
     pub(super) fn fail_later(&mut self, token: Token) {
-        let (connection, now) = (token.request_id.connection, self.audit.now.time);
+        let connection = token.request_id.connection;
+        let now = self.audit.now.time;
         let Some(session) = self.sessions.get_mut(connection) else { return };
         session.step = LoginStage::Failed(Some(token));
         let delay = self.checks.count_failure(&session.client.host, now);

@@ -274,7 +274,8 @@ mod tests {
 
     #[test]
     fn beyond_the_limit_of_budgets_all_client_ids_of_a_user_share_one() {
-        let (mut access, key) = (Access::default(), QuotaKey::ProducedBytes);
+        let mut access = Access::default();
+        let key = QuotaKey::ProducedBytes;
         let each_client = Entity([EntityPart::Default, EntityPart::Default, EntityPart::Absent]);
         access.quotas.insert(each_client, [(key, Rate(1.0))].into());
         // Spends three seconds, and returns the seconds of debt. One second is free.
@@ -283,7 +284,8 @@ mod tests {
             quotas.spend_here(budget, budget.cost(3), now);
             quotas.debt_of(budget, now).as_secs()
         };
-        let (quotas, now) = (&mut Quotas::default(), Time(0));
+        let quotas = &mut Quotas::default();
+        let now = Time(0);
         assert_eq!(spend(quotas, "eve", "early", now), 2);
         for other in 1..QUOTA_BUDGETS_MAX as u64 {
             quotas.note_spent(other * (OWNER_BITS + 1), BURST, now);

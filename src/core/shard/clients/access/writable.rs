@@ -58,7 +58,8 @@ impl Sessions {
 
     /// The rights for a Produce request of the session whose requests are being handled.
     pub(crate) fn rights_of_writer<'a>(&'a self, catalog: &'a Catalog) -> Rights<'a> {
-        let (rights, session) = (self.rights(catalog), self.slots.get(self.entered));
+        let rights = self.rights(catalog);
+        let session = self.slots.get(self.entered);
         session.map_or(rights, |session| {
             rights.of(Asker { connection: session.connection, api: PRODUCE_KEY })
         })

@@ -227,7 +227,8 @@ impl Connections {
         bytes: usize,
     ) {
         let Some(slot) = self.slot_of(id) else { return };
-        let (activity, now) = (&mut self.slots[slot].activity, self.order.now);
+        let activity = &mut self.slots[slot].activity;
+        let now = self.order.now;
         user.clone_into(&mut activity.identity.user);
         let mut flow = Flow::new(topic, now);
         flow.add(bytes, now);

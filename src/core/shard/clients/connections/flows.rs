@@ -102,7 +102,8 @@ impl Flow {
         if now < self.period_end {
             return;
         }
-        let (bytes, period) = (self.bytes(), CLIENT_RATE_PERIOD.as_nanos() as u64);
+        let bytes = self.bytes();
+        let period = CLIENT_RATE_PERIOD.as_nanos() as u64;
         let start = Time(now.0 - now.0 % period);
         self.previous = if start == self.period_end { self.current } else { 0 };
         (self.current, self.earlier) = (0, bytes - self.previous);

@@ -83,7 +83,8 @@ pub struct ClusterView {
 impl ClusterView {
     /// The cluster as a node knows it after its start. No group has a known leader yet.
     pub fn new(config: &ShardConfig) -> ClusterView {
-        let (endpoints, rack) = (config.endpoints.clone(), config.rack.clone());
+        let endpoints = config.endpoints.clone();
+        let rack = config.rack.clone();
         let own = NodeInfo { endpoints, shards: config.shards, rack, is_up: true };
         let formed = Layout::formed(config.groups, &config.formed);
         let mut cluster = ClusterView {
@@ -376,7 +377,8 @@ mod tests {
     #[test]
     fn a_node_that_is_heard_of_before_its_layout_is_known_with_it() {
         let mut cluster = alone();
-        let (first, second) = (layout_up_to(1), layout_up_to(2));
+        let first = layout_up_to(1);
+        let second = layout_up_to(2);
         cluster.learn_node(NodeId(2), node(2, 1));
         let leader = Leader { node: NodeId(2), term: Term(3) };
         assert!(cluster.learn(RaftGroupId(0), leader));
@@ -393,7 +395,8 @@ mod tests {
 
     #[test]
     fn a_node_that_was_down_since_the_start_keeps_the_brokers_that_the_layout_knows() {
-        let (mut cluster, mut layout) = (alone(), layout_up_to(1));
+        let mut cluster = alone();
+        let mut layout = layout_up_to(1);
         layout.nodes.get_mut(&NodeId(1)).expect("it was added").shards = 4;
         cluster.follow(&layout);
         assert_eq!(

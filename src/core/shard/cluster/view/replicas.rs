@@ -110,7 +110,8 @@ impl ClusterView {
                 all.push(*replica);
             }
         }
-        let (factor, is_moving) = (holders.len().min(voters.len()), target.is_some());
+        let factor = holders.len().min(voters.len());
+        let is_moving = target.is_some();
         Replicas { planned: target.unwrap_or(holders), voters, all, factor, is_moving }
     }
 
@@ -170,7 +171,8 @@ impl ClusterView {
 
     /// Whether the voters of a group aren't the planned ones.
     pub(crate) fn is_changing(&self, group: RaftGroupId) -> bool {
-        let (voters, holders) = (self.voters(group), self.holders(group));
+        let voters = self.voters(group);
+        let holders = self.holders(group);
         voters.len() != holders.len() || holders.iter().any(|node| !voters.contains(node))
     }
 
@@ -228,7 +230,9 @@ mod tests {
 
     #[test]
     fn a_voter_that_falls_behind_stays_listed_while_the_members_are_unknown() {
-        let (group, own, unplanned) = (RaftGroupId(0), NodeId(0), NodeId(1));
+        let group = RaftGroupId(0);
+        let own = NodeId(0);
+        let unplanned = NodeId(1);
         let mut cluster = ClusterView::new(&config());
         cluster.members.push(unplanned);
         for nodes in [vec![own, unplanned], vec![own]] {

@@ -94,7 +94,8 @@ struct RunInProgress {
 
 impl RunInProgress {
     fn new(partition: PartitionSlot, first: u32, line: Run) -> RunInProgress {
-        let (last, part) = (first, Erasure::Never);
+        let last = first;
+        let part = Erasure::Never;
         RunInProgress { partition, first, last, line, unused: 0, part, padding: 0 }
     }
 }
@@ -248,7 +249,8 @@ fn decide(
         let fate = match log.partitions.get_live(batch.partition, batch.key) {
             Some(partition) if batch.pass.is_some() => {
                 let leader = log.leaders.transactions.leader.as_deref_mut();
-                let (bytes, number) = (log.queue.bytes_of(batch), number as u32);
+                let bytes = log.queue.bytes_of(batch);
+                let number = number as u32;
                 let to = Destination { partition, gaps, catalog };
                 transactions::place_batch(leader, to, workspace, batch, bytes, number, now)
             }

@@ -139,7 +139,8 @@ pub(super) fn place(
 pub(super) fn add_with_offsets(all: &[u8], index: u32, workspace: &mut Workspace, now: Now) {
     let run = &mut workspace.runs[index as usize];
     for (place, batch) in batches(all) {
-        let (line, offset) = (&mut run.line, Offset(batch.base_offset));
+        let line = &mut run.line;
+        let offset = Offset(batch.base_offset);
         if offset.0 > line.last_offset.0 + 1 {
             line.batches |= Run::HAS_GAPS;
         }
@@ -153,7 +154,8 @@ pub(super) fn add_with_offsets(all: &[u8], index: u32, workspace: &mut Workspace
                 commit: marker.commit,
                 coordinator_epoch: marker.coordinator_epoch,
             });
-            let (partition, producer_id) = (line.partition, batch.producer_id);
+            let partition = line.partition;
+            let producer_id = batch.producer_id;
             workspace.edges.push(Edge { partition, producer_id, offset, end });
         }
     }

@@ -64,7 +64,8 @@ pub(super) fn place_batch(
     now: Now,
 ) -> BatchFate {
     let header = BatchHeader::read(bytes).expect("only batches that were checked are queued");
-    let (producer_id, key) = (header.producer_id, batch.key);
+    let producer_id = header.producer_id;
+    let key = batch.key;
     let (Some(leader), Some(pass)) = (leader, batch.pass) else {
         let why = "the leader has changed: send the batch again";
         return BatchFate::Refused(ProduceOutcome::Refused(ErrorCode::NOT_LEADER_OR_FOLLOWER, why));

@@ -30,7 +30,8 @@ impl Log {
     ) {
         self.settled.on_checkpoint_taken();
         self.settled.packed.on_checkpoint_taken(&self.stores.packs);
-        let (content, applied) = (Content::of(self, catalog, level), self.applied());
+        let content = Content::of(self, catalog, level);
+        let applied = self.applied();
         let groups = &self.stores.consumer_groups;
         let count = self.partitions.len();
         let items: usize = groups.groups().map(|(_, group)| group.items()).sum();
@@ -45,7 +46,8 @@ impl Log {
         let [first, later @ ..] = StateKind::ALL;
         sections::encode_middle(&content, &mut middle);
         sections::encode_stores(&content, &later, &mut tail);
-        let (unapplied, is_missing) = (content.unapplied, vec![true; self.partitions.slot_count()]);
+        let unapplied = content.unapplied;
+        let is_missing = vec![true; self.partitions.slot_count()];
         self.stores.draft = (!groups.is_empty()).then(|| {
             consumer_groups_at = sections::begin(&mut middle, first as u32);
             store::Draft::begin(groups, &mut middle)

@@ -101,7 +101,8 @@ impl Checkpoint {
     /// Encodes the checkpoint, without the section that names its Raft group and cluster.
     pub fn encode(&self) -> Vec<u8> {
         let Checkpoint { applied, partitions, stores, members, catalog } = self;
-        let (unapplied, catalog) = (BTreeMap::new(), catalog.as_ref());
+        let unapplied = BTreeMap::new();
+        let catalog = catalog.as_ref();
         Content { applied: *applied, partitions, unapplied, stores, members, catalog, owner: None }
             .encode()
     }
@@ -144,8 +145,10 @@ fn seal(mut out: Vec<u8>) -> Vec<u8> {
 
 impl<'a> Content<'a> {
     fn of(log: &'a Log, catalog: Option<&'a Catalog>, level: FeatureLevel) -> Content<'a> {
-        let (applied, unapplied) = (log.applied(), log.unapplied_bytes());
-        let (partitions, members) = (&log.partitions, log.replica.group_members());
+        let applied = log.applied();
+        let unapplied = log.unapplied_bytes();
+        let partitions = &log.partitions;
+        let members = log.replica.group_members();
         let owner = Owner { group: log.id, cluster_tag: log.journal.cluster_tag };
         let owner = (level >= FeatureLevel::FILE_OWNERS).then_some(owner);
         Content { applied, partitions, unapplied, stores: &log.stores, members, catalog, owner }
@@ -245,7 +248,8 @@ pub fn decode(bytes: &[u8]) -> Result<Checkpoint, String> {
         legacy::VERSION => legacy::decode(body, false, &mut checkpoint)?,
         legacy::VERSION_WITH_TRANSACTIONS => legacy::decode(body, true, &mut checkpoint)?,
         version => {
-            let (oldest, newest) = (legacy::VERSION, sections::VERSION);
+            let oldest = legacy::VERSION;
+            let newest = sections::VERSION;
             return Err(format!(
                 "it has version {version}, and this program reads {oldest} to {newest}"
             ));

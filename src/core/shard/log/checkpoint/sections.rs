@@ -76,7 +76,8 @@ pub(super) fn decode(mut body: Reader<'_>, into: &mut Checkpoint) -> Result<(), 
 /// Reads the section with the owner, and decodes no other.
 pub(super) fn find_owner(mut body: Reader<'_>) -> Option<Owner> {
     loop {
-        let (tag, section) = (body.u32().ok()?, read_sized(&mut body).ok()?);
+        let tag = body.u32().ok()?;
+        let section = read_sized(&mut body).ok()?;
         if tag == OWNER {
             return read_owner(&mut Reader::new(section));
         }
@@ -134,8 +135,10 @@ mod tests {
         let mut checkpoint = Checkpoint::before_all(Members::formed(vec![NodeId(1)]));
         checkpoint.catalog = Some(Catalog::new(1, &[NodeId(1)], FeatureLevel::NEWEST));
         let mut partition = Partition::new(PartitionKey(4));
-        let (offset, entry) = (Offset(0), Position(4096));
-        let (base_offset, last_offset) = (offset, offset);
+        let offset = Offset(0);
+        let entry = Position(4096);
+        let base_offset = offset;
+        let last_offset = offset;
         let run = RunPlace { base_offset, last_offset, entry, at: 0, bytes: 70, max_timestamp: 0 };
         partition.append(Term(1), run);
         partition.begin_transaction(7, offset);

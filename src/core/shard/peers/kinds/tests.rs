@@ -142,7 +142,8 @@ fn about_journals() -> Vec<Example> {
     let unknown = JournalPlace { previous_crc: None, ..PLACE };
     let asked = Request::Journal;
     let settled = |question| Request::Settled { group: GROUP, question };
-    let (key, until) = (PartitionKey(4), Offset(7));
+    let key = PartitionKey(4);
+    let until = Offset(7);
     let give = Request::Give { node: NodeId(3), place: PLACE, entry: b"entry" };
     vec![
         (asked(JournalQuestion::Entry(PLACE)), "10 06000000 0030000000000000 01 cdab0000"),

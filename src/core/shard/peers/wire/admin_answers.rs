@@ -78,7 +78,8 @@ impl EndsPart {
         let next = Some(reader.u32()?).filter(|next| *next != u32::MAX);
         let mut ends: Vec<(PartitionKey, PartitionEnds)> = Vec::new();
         while !reader.rest.is_empty() {
-            let (key, offset) = (PartitionKey(reader.u32()?), reader.i64()?);
+            let key = PartitionKey(reader.u32()?);
+            let offset = reader.i64()?;
             match ends.last_mut() {
                 Some((last, ends)) if *last == key => ends.log_start = offset,
                 _ => ends.push((key, PartitionEnds { log_start: 0, high_watermark: offset })),

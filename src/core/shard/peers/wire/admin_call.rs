@@ -333,7 +333,8 @@ impl AdminCall {
                 copies: reader.u16()?,
             }),
             TRANSFER => {
-                let (group, to) = (RaftGroupId(reader.u32()?), NodeId(reader.u32()?));
+                let group = RaftGroupId(reader.u32()?);
+                let to = NodeId(reader.u32()?);
                 AdminCall::Change(LayoutChange::Transfer { group, to })
             }
             LOADS => AdminCall::Loads,

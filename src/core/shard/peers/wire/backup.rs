@@ -99,7 +99,8 @@ pub fn encode_listing(listing: &Listing) -> Vec<u8> {
 
 /// Reads the answer to [`FileQuestion::List`].
 pub fn listing(bytes: &[u8]) -> Result<Listing, NotUnderstood> {
-    let (mut reader, mut listing) = (PeerFields::new(bytes), Listing::new());
+    let mut reader = PeerFields::new(bytes);
+    let mut listing = Listing::new();
     while !reader.rest.is_empty() {
         listing.insert(GroupFile::decode(&mut reader)?, identity(&mut reader)?);
     }
@@ -118,7 +119,8 @@ impl GroupPoint {
 
     /// Reads the answer of a shard.
     pub fn decode_all(bytes: &[u8]) -> Result<Vec<GroupPoint>, NotUnderstood> {
-        let (mut reader, mut all) = (PeerFields::new(bytes), Vec::new());
+        let mut reader = PeerFields::new(bytes);
+        let mut all = Vec::new();
         while !reader.rest.is_empty() {
             all.push(GroupPoint {
                 group: reader.group()?,
@@ -160,7 +162,8 @@ impl GroupPacks {
         let all = read_all(bytes, |reader| {
             let group = RaftGroupId(reader.u32()?);
             let appended = LogIndex(reader.u64()?);
-            let (owner, next) = (reader.option(Reader::u64)?, reader.u32()?);
+            let owner = reader.option(Reader::u64)?;
+            let next = reader.u32()?;
             Ok(GroupPacks {
                 group,
                 appended,

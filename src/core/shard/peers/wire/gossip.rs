@@ -112,8 +112,10 @@ fn in_sync(reader: &mut PeerFields<'_>) -> Result<InSync, NotUnderstood> {
 
 fn room(reader: &mut PeerFields<'_>) -> Result<JournalRoom, NotUnderstood> {
     let limit = |journals: u16| (journals != NO_LIMIT).then_some(journals);
-    let (is_fixed, lacks_space) = (reader.u8()? != 0, reader.u8()? != 0);
-    let (by_disk, by_memory) = (limit(reader.u16()?), limit(reader.u16()?));
+    let is_fixed = reader.u8()? != 0;
+    let lacks_space = reader.u8()? != 0;
+    let by_disk = limit(reader.u16()?);
+    let by_memory = limit(reader.u16()?);
     Ok(JournalRoom { is_fixed, lacks_space, by_disk, by_memory })
 }
 

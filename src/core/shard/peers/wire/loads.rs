@@ -38,7 +38,9 @@ impl LoadsTold {
         let loads = loads(&mut reader, version)?;
         let mut supply = None;
         if !reader.rest.is_empty() {
-            let (shards, open, lacking) = (reader.u32()?, reader.u32()?, reader.u32()?);
+            let shards = reader.u32()?;
+            let open = reader.u32()?;
+            let lacking = reader.u32()?;
             let obstacle = Some(reader.text()?).filter(|why| !why.is_empty());
             supply = Some(Supply { shards, open, lacking, obstacle });
         }

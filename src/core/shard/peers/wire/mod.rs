@@ -366,7 +366,8 @@ impl Request<'_> {
         let mut reader = PeerFields::new(rest);
         Ok(match kind {
             RequestKind::Raft => {
-                let (group, at_once) = (reader.group()?, reader.u8()? != 0);
+                let group = reader.group()?;
+                let at_once = reader.u8()? != 0;
                 Request::Raft { group, at_once, message: reader.rest }
             }
             RequestKind::Leads => Request::Leads { group: reader.group()?, term: reader.term()? },
@@ -382,7 +383,8 @@ impl Request<'_> {
                 Request::Offer { group: reader.group()?, offer: Offer::decode(&mut reader)? }
             }
             RequestKind::Part => {
-                let (group, head) = (reader.group()?, PartHead::decode(&mut reader)?);
+                let group = reader.group()?;
+                let head = PartHead::decode(&mut reader)?;
                 Request::Part { group, head, bytes: reader.rest }
             }
             RequestKind::Status => Request::Status {
@@ -502,7 +504,8 @@ pub fn members(payload: &[u8]) -> Result<Option<MembersTold>, NotUnderstood> {
         return Ok(None);
     }
     let mut reader = PeerFields::new(payload);
-    let (epoch, term) = (reader.u64()?, reader.term()?);
+    let epoch = reader.u64()?;
+    let term = reader.term()?;
     let members = Members::decode(&mut reader.rest).map_err(|_| NotUnderstood)?;
     Ok(Some(MembersTold { epoch, term, members }))
 }

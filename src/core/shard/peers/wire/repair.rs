@@ -70,7 +70,8 @@ impl JournalPlace {
     /// # Errors
     /// If there is no valid one.
     pub fn decode(reader: &mut PeerFields<'_>) -> Result<JournalPlace, NotUnderstood> {
-        let (group, at) = (reader.group()?, Position(reader.u64()?));
+        let group = reader.group()?;
+        let at = Position(reader.u64()?);
         let previous_crc = match (reader.u8()?, reader.u32()?) {
             (0, _) => None,
             (1, crc) => Some(crc),
@@ -215,7 +216,8 @@ pub fn sums(payload: &[u8]) -> Result<Result<Sums, NoSums>, NotUnderstood> {
         _ => {}
     }
     let mut reader = PeerFields::new(payload);
-    let (start, end) = (Position(reader.u64()?), Position(reader.u64()?));
+    let start = Position(reader.u64()?);
+    let end = Position(reader.u64()?);
     let next = Position(reader.u64()?);
     let is_damaged = match reader.u8()? {
         0 => false,

@@ -97,7 +97,8 @@ impl SettledAnswer {
                 for BatchRange { key, offsets, max_timestamp, purged, dropped, batches } in
                     batch_ranges
                 {
-                    let (start, end) = (offsets.start.0, offsets.end.0);
+                    let start = offsets.start.0;
+                    let end = offsets.end.0;
                     put(out, *key, &[start, end, *max_timestamp, purged.0, dropped.0]);
                     out.extend((batches.len() as u32).to_le_bytes());
                     out.extend_from_slice(batches);
@@ -124,7 +125,8 @@ impl SettledAnswer {
         let mut reader = PeerFields::new(intact.ok_or(NotUnderstood)?.0);
         match RequestKind::from_number(reader.u8()?) {
             Some(RequestKind::Records) => {
-                let (done, next) = (reader.u32()?, Offset(reader.i64()?));
+                let done = reader.u32()?;
+                let next = Offset(reader.i64()?);
                 Ok(SettledAnswer::Records { batch_ranges: items(reader, batch_range)?, done, next })
             }
             Some(RequestKind::Cleaned) => {
@@ -140,12 +142,14 @@ fn batch_range(
     key: PartitionKey,
     reader: &mut PeerFields<'_>,
 ) -> Result<BatchRange, NotUnderstood> {
-    let (offsets, max_timestamp) = (offsets(reader)?, reader.i64()?);
+    let offsets = offsets(reader)?;
+    let max_timestamp = reader.i64()?;
     let purged = Offset(reader.i64()?);
     let dropped = Offset(reader.i64()?);
     let bytes = reader.u32()?;
     let batches = Bytes::copy_from_slice(reader.take(bytes as usize)?);
-    let (mut end, mut next) = (0, 0);
+    let mut end = 0;
+    let mut next = 0;
     for (range, batch) in record_batch::batches(&batches) {
         let last = batch.last_offset();
         if !(next..=last).contains(&batch.base_offset) || !offsets.contains(&Offset(last)) {

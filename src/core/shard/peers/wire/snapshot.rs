@@ -208,7 +208,8 @@ mod tests {
 
     #[test]
     fn statuses_come_back_as_they_were() {
-        let (start, term) = (Position(4096), Term(7));
+        let start = Position(4096);
+        let term = Term(7);
         let offer = Offer { start, until: entry(9), checkpoint_bytes: 1 << 33, term };
         let progress =
             InstallProgress { offer, checkpoint: 77, last: entry(5), flushed: Position(8192) };

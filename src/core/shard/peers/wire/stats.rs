@@ -109,13 +109,15 @@ impl ShardStats {
     /// # Errors
     /// If there are too few bytes.
     pub fn decode(bytes: &[u8]) -> Result<ShardStats, NotUnderstood> {
-        let (mut reader, mut stats) = (PeerFields::new(bytes), ShardStats::ZERO);
+        let mut reader = PeerFields::new(bytes);
+        let mut stats = ShardStats::ZERO;
         for number in stats.numbers() {
             *number = reader.u64()?;
         }
         stats.bucket_problems = reader.u64()?;
         for _ in 0..reader.u8()? {
-            let (at, what) = (Wallclock(reader.u64()? as i64), reader.text()?);
+            let at = Wallclock(reader.u64()? as i64);
+            let what = reader.text()?;
             stats.balancer_moves.push(BalancerMove {
                 at,
                 what,

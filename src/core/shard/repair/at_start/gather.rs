@@ -44,7 +44,8 @@ impl DamageAtStart {
         // The entries gathered from other nodes so far may come from a journal that has diverged
         // from this one. So the node that is asked now first gets the chance to fill the damaged
         // range alone.
-        let (mut row, known) = (EntrySequence::new(), self.gathered.row.len());
+        let mut row = EntrySequence::new();
+        let known = self.gathered.row.len();
         let mut found = self.extend(*self.last(), &mut row, source, other)?;
         if found.is_err() && row.len() < known {
             row = self.gathered.row.clone();

@@ -128,7 +128,9 @@ mod tests {
     fn examine(disk: &mut Disk) -> DamageAtStart {
         let mut vote_file = VoteFile::default();
         vote_file.truncation = Some(Truncation { position: Position(6 * 4096), term: Term(5) });
-        let (group, segment_bytes, segments) = (GROUP, SEGMENT_BYTES, disk.segments());
+        let group = GROUP;
+        let segment_bytes = SEGMENT_BYTES;
+        let segments = disk.segments();
         let VoteFile { truncation, flushed, .. } = vote_file;
         let files = JournalFiles {
             group,
@@ -175,7 +177,8 @@ mod tests {
 
     #[test]
     fn a_crash_between_two_replaced_entries_leaves_the_rest_to_the_next_start() {
-        let (verified, truncated) = (journal(&[1, 3, 3, 3, 3, 5, 5]), journal(&[1, 2, 2, 2]));
+        let verified = journal(&[1, 3, 3, 3, 3, 5, 5]);
+        let truncated = journal(&[1, 2, 2, 2]);
         for writes in 0..3 {
             let disk = &mut with_lost_writes(verified.clone(), &truncated, &[2, 3, 4]);
             assert_eq!(repair(disk, &verified, writes), Err("crashed".into()));
@@ -186,7 +189,8 @@ mod tests {
 
     #[test]
     fn no_entry_is_replaced_if_more_damage_hides_the_term_of_the_last_cut() {
-        let (verified, truncated) = (journal(&[1, 3, 3, 3, 3, 5, 5]), journal(&[1, 2, 2, 2, 2]));
+        let verified = journal(&[1, 3, 3, 3, 3, 5, 5]);
+        let truncated = journal(&[1, 2, 2, 2, 2]);
         let disk = &mut with_lost_writes(verified.clone(), &truncated, &[2, 5]);
         assert_eq!(repair(disk, &verified, 0), Ok(Repaired::Nothing));
     }

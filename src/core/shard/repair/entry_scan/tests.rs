@@ -63,7 +63,8 @@ impl JournalRig {
 
     /// The indexes of all entries found by successive scans, and how the last scan ended.
     fn walk(&mut self, failing: Option<Position>) -> (Vec<u64>, ScanResult) {
-        let (mut at, mut previous_crc) = (Position(BLOCK), None);
+        let mut at = Position(BLOCK);
+        let mut previous_crc = None;
         let mut all = Vec::new();
         loop {
             match self.scan(at, previous_crc, failing) {

@@ -88,7 +88,8 @@ impl RaftGroup {
                 let part = ResponseSlice::Bytes(checkpoint.slice(at as usize..end));
                 metrics.sent_bytes += part.len() as u64;
                 sending.sent_bytes += part.len() as u64;
-                let (snapshot, of) = (sending.offer.until.index, PartOf::Checkpoint);
+                let snapshot = sending.offer.until.index;
+                let of = PartOf::Checkpoint;
                 let head = PartHead { snapshot, of, at };
                 work.push(CatchUpWork::Part { to: *to, head, part });
                 sending.in_flight.push_back(SentPart { of, end: end as u64 });
@@ -362,7 +363,8 @@ impl RaftGroup {
                 }
                 sending.sent_bytes += bytes as u64;
                 self.snapshots.metrics.sent_bytes += bytes as u64;
-                let (snapshot, of) = (until.index, PartOf::Journal);
+                let snapshot = until.index;
+                let of = PartOf::Journal;
                 let head = PartHead { snapshot, of, at: last.end.0 - bytes as u64 };
                 let part = ResponseSlice::Buffer { buffer: buffer?, start: 0, end: bytes };
                 Some(CatchUpWork::Part { to: node, head, part })

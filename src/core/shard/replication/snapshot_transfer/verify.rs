@@ -57,12 +57,14 @@ impl RaftGroup {
         buffer: Option<&Buffer>,
         now: Time,
     ) -> Option<CatchUpWork> {
-        let (log, verification) = (&self.log, self.snapshots.verification.as_mut()?);
+        let log = &self.log;
+        let verification = self.snapshots.verification.as_mut()?;
         if verification.feed.reading() != Some(read) || verification.at < log.journal.start() {
             return None;
         }
         let limit = log.applied().end.min(log.journal.flush_position());
-        let (judge, at) = (Judge { log, traced: &self.checksum_chain }, verification.at);
+        let judge = Judge { log, traced: &self.checksum_chain };
+        let at = verification.at;
         let found = match verification.feed.on_read(&judge, buffer, verification.last, limit) {
             Fed::Entries { last, .. } => {
                 verification.last = Some(last);

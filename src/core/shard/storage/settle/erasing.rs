@@ -97,7 +97,8 @@ struct ClosedSegments {
 
 impl JournalErasure {
     fn new(context: &SettleContext<'_>) -> JournalErasure {
-        let (log, segment_bytes) = (&context.group.log, context.config.segment_bytes);
+        let log = &context.group.log;
+        let segment_bytes = context.config.segment_bytes;
         let prepared = log.journal.append_position().0 / segment_bytes + 1 + SEGMENTS_AHEAD;
         // A journal that still has its first segment has recycled none.
         let has_recycled = log.journal.start().0 >= segment_bytes;
@@ -191,13 +192,15 @@ impl Eraser {
             return None;
         };
         let filler = ControlItem::filler(partition);
-        let (journal, segment_bytes) = (&context.group.log.journal, context.config.segment_bytes);
+        let journal = &context.group.log.journal;
+        let segment_bytes = context.config.segment_bytes;
         let append = journal.append_position();
         let erasure = self.journal.get_or_insert_with(|| JournalErasure::new(context));
         erasure.early_until.get_or_insert(append);
         let segment_end = |position: Position| Position(position.0.next_multiple_of(segment_bytes));
         let start = Position(journal.start().min(append).0 / segment_bytes * segment_bytes);
-        let (whole, settled) = (start..segment_end(append), segment_end(last_job_until));
+        let whole = start..segment_end(append);
+        let settled = segment_end(last_job_until);
         if compacted_sum != erasure.compacted_sum
             && erasure.decide(whole, settled, lag_ms, context.now.time)
         {
@@ -209,7 +212,8 @@ impl Eraser {
     /// Advances `erased_until` over the segments before `until`. A segment is only included once an
     /// applied entry on this disk follows it, and its grace period is over.
     fn let_closed_segments_go(&mut self, context: &mut SettleContext<'_>, until: Position) {
-        let (now, segment_bytes) = (context.now.time, context.config.segment_bytes);
+        let now = context.now.time;
+        let segment_bytes = context.config.segment_bytes;
         let last_byte = context.applied_on_disk().0.saturating_sub(1);
         let until = until.min(Position(last_byte / segment_bytes * segment_bytes));
         if now >= self.closed.grace_ends {
@@ -349,7 +353,8 @@ fn left_by_moves(context: &SettleContext<'_>) -> Option<(Position, ControlItem)>
 
 /// The dense files in which moves have left values with a deadline.
 fn with_left_values(context: &SettleContext<'_>) -> impl Iterator<Item = DenseId> {
-    let (log, files) = (&context.group.log, context.group.log.settled.manifest.files().iter());
+    let log = &context.group.log;
+    let files = context.group.log.settled.manifest.files().iter();
     let has_deadline = |key: &PartitionKey| log.stores.moves.deadlines().contains_key(key);
     files.filter(move |(_, file)| file.deleted.iter().any(has_deadline)).map(|(id, _)| *id)
 }

@@ -50,7 +50,9 @@ pub(super) fn release(
     partition.release(next, log.journal.older_start());
     for gap in &gaps {
         context.group.log.settled.may_lack = true;
-        let (first, last, partition) = (gap.start, gap.end.0 - 1, context.describe(key));
+        let first = gap.start;
+        let last = gap.end.0 - 1;
+        let partition = context.describe(key);
         let line = format!(
             "offsets {first} to {last} of {partition} were in a damaged entry, and the journal \
              goes on without them. Move their consumers past them, or restore a backup"

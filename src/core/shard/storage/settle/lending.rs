@@ -50,7 +50,8 @@ pub(super) fn lend_cache(log: &mut Log, job: &mut DenseJob, slice_items: usize) 
 }
 
 fn cached_blocks(log: &mut Log, blocks: Vec<(PartitionKey, Block)>) -> Option<CachedBlocks> {
-    let (mut runs, mut count) = (BTreeMap::new(), 0);
+    let mut runs = BTreeMap::new();
+    let mut count = 0;
     for (key, block) in blocks.into_iter().filter(|(_, block)| block.bytes > 0) {
         if count < RUNS_MAX
             && let Some(found) = runs_of(log, key, &block)

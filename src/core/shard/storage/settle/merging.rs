@@ -103,7 +103,8 @@ impl Merger {
         job_slots: &JobSlots,
         to_erase: &BTreeSet<DenseId>,
     ) -> Option<DenseId> {
-        let (now, is_disk_full) = (context.now.time, context.is_disk_full());
+        let now = context.now.time;
+        let is_disk_full = context.is_disk_full();
         let files = context.group.log.settled.manifest.files();
         self.sparse_since.retain(|id, _| files.contains_key(id));
         let wasteful = files.iter().filter(|(id, file)| {

@@ -36,7 +36,8 @@ fn calls_that_hang_keep_their_memory_and_hold_up_neither_sockets_nor_reads() {
         ready(socket.as_raw_fd(), libc::POLLOUT).await.0.unwrap();
         file.read_at(0, 4096).await.unwrap();
         sleep(Duration::from_millis(20)).await;
-        let (early, held) = (poll_once(&mut queued).await, Rc::strong_count(&name) - 1);
+        let early = poll_once(&mut queued).await;
+        let held = Rc::strong_count(&name) - 1;
 
         let _writer = std::fs::OpenOptions::new().write(true).open(&fifo).unwrap();
         assert!(early.is_none(), "the pool has grown beyond its limit");

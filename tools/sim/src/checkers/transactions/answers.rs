@@ -124,7 +124,8 @@ impl Checker<'_> {
         if let (Step::End { commit }, Some(number)) = (step, by.transaction) {
             self.ended(number, *commit, "an answer")?;
         }
-        let (ids, counts) = (&mut self.checks.transactions.ids, &mut self.report.transactions);
+        let ids = &mut self.checks.transactions.ids;
+        let counts = &mut self.report.transactions;
         let id = ids.entry(by.id.clone()).or_default();
         let is_end = matches!(step, Step::End { .. });
         if !is_end && id.has_fenced(by) && id.fenced_at < asked_at {

@@ -123,7 +123,8 @@ fn filter_as_clients(records: &[Record], aborted: &Aborted) -> [(&'static str, V
 /// Drops a producer's records from each listed offset on, until its next abort marker.
 fn filter(records: &[Record], aborted: &Aborted, items_per_record: usize) -> Vec<i64> {
     let mut listed = aborted.iter().peekable();
-    let (mut dropped, mut shown) = (BTreeSet::new(), Vec::new());
+    let mut dropped = BTreeSet::new();
+    let mut shown = Vec::new();
     for record in records {
         let begun = std::iter::from_fn(|| listed.next_if(|(first, _)| *first <= record.offset));
         dropped.extend(begun.take(items_per_record).map(|(_, producer)| *producer));

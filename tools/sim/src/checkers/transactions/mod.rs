@@ -139,8 +139,8 @@ impl Checker<'_> {
     /// Checks the batches and markers that were committed since the last call.
     pub fn check_markers(&mut self) -> Result<(), String> {
         for (copy, first) in std::mem::take(&mut self.checks.consensus.ledger.inherited) {
-            let (partition, checks) =
-                (self.checks.consensus.placement.ids[&copy], &mut self.checks.transactions);
+            let partition = self.checks.consensus.placement.ids[&copy];
+            let checks = &mut self.checks.transactions;
             match checks.beginnings.get(&(partition, first.offset)) {
                 Some(number) => _ = checks.open.insert((copy, first.producer.id), *number),
                 None if !self.topics.is_live(&partition.0) => {}
@@ -171,7 +171,8 @@ impl Checker<'_> {
         (partition, key): (PartitionId, PartitionKey),
         first: &Record,
     ) -> Result<(), String> {
-        let (checks, by) = (&mut self.checks.transactions, first.producer);
+        let checks = &mut self.checks.transactions;
+        let by = first.producer;
         let number = checks.unstored.remove(&(partition, (by.id, by.epoch), by.base_sequence));
         let number = number.ok_or("transactions: a batch is stored twice")?;
         let transaction = &mut checks.all[number];
@@ -216,8 +217,8 @@ impl Checker<'_> {
         if !self.topics.is_live(&source.partition.0) {
             return Ok(());
         }
-        let (checks, place) =
-            (&self.checks.transactions, (source.who.group.clone(), source.partition));
+        let checks = &self.checks.transactions;
+        let place = (source.who.group.clone(), source.partition);
         let mut committed = checks.consumed.get(&place).into_iter().flat_map(BTreeMap::values);
         if let Some((lost, _)) =
             committed.find(|(committed, at)| *committed as i64 > offset && *at < asked_at)

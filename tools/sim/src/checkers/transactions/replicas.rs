@@ -49,7 +49,8 @@ impl Checker<'_> {
     ) -> Result<(), String> {
         let Some(process) = &self.hosts[node].node else { return Ok(()) };
         for group in process.shards[usize::from(shard)].shard.groups().iter() {
-            let (id, index) = (group.log.id, group.log.applied().index.0);
+            let id = group.log.id;
+            let index = group.log.applied().index.0;
             let checked = &mut self.checks.transactions.replicas.checked;
             if group.is_installing() || checked.insert((node, id), index) == Some(index) {
                 continue;
@@ -113,9 +114,10 @@ impl Checker<'_> {
 
 /// How a partition's transactions differ from those in the committed records.
 fn difference(partition: &Partition, history: &History) -> Option<String> {
-    let (start, end) = (partition.log_start(), partition.high_watermark());
-    let (stable, expected) =
-        (partition.stable_offset().0, history.stable_offset(end.0).max(start.0));
+    let start = partition.log_start();
+    let end = partition.high_watermark();
+    let stable = partition.stable_offset().0;
+    let expected = history.stable_offset(end.0).max(start.0);
     if stable != expected {
         return Some(format!("is stable up to {stable} in place of {expected}"));
     }

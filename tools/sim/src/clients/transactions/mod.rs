@@ -190,10 +190,11 @@ impl Transactor {
     }
 
     fn batch(&mut self, world: &mut World, partition: PartitionId, next: &mut RecordId) -> Batch {
-        let (first, count) = (*next, world.random.between(1, 3) as u32);
+        let first = *next;
+        let count = world.random.between(1, 3) as u32;
         next.sequence += u64::from(count);
-        let (sequence, (id, epoch)) =
-            (self.sequences.entry(partition).or_default(), self.me.epoch());
+        let sequence = self.sequences.entry(partition).or_default();
+        let (id, epoch) = self.me.epoch();
         let producer = BatchProducer { id, epoch, base_sequence: *sequence };
         *sequence += count as i32;
         world.checks.transactions.writes(partition, producer);

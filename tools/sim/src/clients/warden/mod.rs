@@ -243,7 +243,8 @@ impl Errand {
         let mut others = world.checks.access.history(fact);
         others.retain(|password| *password != 0);
         others.push(NEVER);
-        let (mut held, mut tried) = (0, FIRST_PASSWORD);
+        let mut held = 0;
+        let mut tried = FIRST_PASSWORD;
         let proof = scram.prove(&challenge.auth_bytes, |salt, _| {
             held = access::password_of(salt);
             if self.user() != FIRST_USER {

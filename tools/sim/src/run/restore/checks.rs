@@ -65,7 +65,8 @@ impl Backup {
 fn aborted(checker: &Checker<'_>, partition: &Partition) -> Vec<Written> {
     let Some((_, history)) = checker.history(partition.key) else { return Vec::new() };
     let restored = history.records.iter().take(partition.log_end().0 as usize);
-    let (key, commit) = (partition.key, false);
+    let key = partition.key;
+    let commit = false;
     let aborted = restored.filter(|record| history.is_aborted(record));
     aborted
         .map(|record| Written {
@@ -140,7 +141,8 @@ struct Writer {
 
 impl Writer {
     fn start(copy: &mut Restored, id: u32, is_modern: bool) -> Result<Writer, String> {
-        let (id, timeout) = (format!("transactor-{id}"), 60 * SECOND);
+        let id = format!("transactor-{id}");
+        let timeout = 60 * SECOND;
         let mut me = Sender { id, is_modern, timeout, ..Sender::default() };
         let given = copy.ask(4, &me.init())?;
         me.grant = Some(grant(given.producer_id.0, given.producer_epoch));
@@ -153,8 +155,10 @@ impl Writer {
         copy: &mut Restored,
         random: &mut Random,
     ) -> Result<Vec<Written>, String> {
-        let (commit, (producer_id, _)) = (random.chance(75), self.me.epoch());
-        let (mut written, mut has_begun) = (Vec::new(), false);
+        let commit = random.chance(75);
+        let (producer_id, _) = self.me.epoch();
+        let mut written = Vec::new();
+        let mut has_begun = false;
         for target in copy.targets() {
             if !self.me.is_modern {
                 let added =
@@ -182,8 +186,8 @@ impl Writer {
 
     /// Writes a record, and returns its offset.
     fn send(&mut self, copy: &mut Restored, target: &Target) -> Result<i64, String> {
-        let (sequence, (id, epoch)) =
-            (self.sequences.entry(target.key).or_default(), self.me.epoch());
+        let sequence = self.sequences.entry(target.key).or_default();
+        let (id, epoch) = self.me.epoch();
         let producer = BatchProducer { id, epoch, base_sequence: *sequence };
         *sequence += 1;
         let record = NewRecord { key: Some(b"four"), value: Some(b"new"), timestamp_delta_ms: 0 };

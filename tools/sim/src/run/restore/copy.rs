@@ -62,10 +62,12 @@ impl Restored {
             disk.replace(group.group, group.vote, group.checkpoint);
         }
         let shard = Shard::open(config, files_of(&disk), &mut disk, now)?;
-        let (inputs, response) = (VecDeque::new(), Vec::new());
+        let inputs = VecDeque::new();
+        let response = Vec::new();
         let mut copy = Restored { shard, now, disk, inputs, is_ready: false, response };
         copy.until("the start", |copy| copy.is_ready)?;
-        let (host, listener) = ("client".into(), ListenerId::default());
+        let host = "client".into();
+        let listener = ListenerId::default();
         copy.inputs.push_back(Input::ConnectionOpened { connection: CLIENT, host, listener });
         Ok(copy)
     }

@@ -83,7 +83,8 @@ impl World {
             joined.members.iter().map(|one| claim(&self.topics, &one.member_id, &one.metadata));
         let members = members.collect::<Result<Vec<OwnedPartitions>, String>>()?;
         let members = leads.then_some(members);
-        let (generation, skips) = (joined.generation_id, joined.skip_assignment);
+        let generation = joined.generation_id;
+        let skips = joined.skip_assignment;
         Ok(Reply::Joined { code, member, generation, is_led, members, skips })
     }
 
@@ -166,7 +167,8 @@ impl World {
 
     /// Whether the asked node has been the only leader for a consumer group since the request.
     pub(super) fn still_leads(&self, asked: &Asked, group: &str) -> bool {
-        let (consensus, node) = (&self.checks.consensus, asked.place.node);
+        let consensus = &self.checks.consensus;
+        let node = asked.place.node;
         consensus
             .coordinator_for(group)
             .is_some_and(|group| consensus.led_since(node, group, asked.sent_at))

@@ -340,7 +340,8 @@ impl World {
             unreachable!("it is the answer to a fetch")
         };
         let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let (mut next, mut fetched) = (Vec::new(), Vec::new());
+        let mut next = Vec::new();
+        let mut fetched = Vec::new();
         let mut quiet = true;
         for ((partition, from), part) in wanted.iter().zip(parts) {
             if part.partition_index != partition.1 {
@@ -536,7 +537,8 @@ impl World {
     ) -> Result<(), String> {
         let part = response.topics.iter().flat_map(|topic| &topic.partitions).next();
         let part = part.ok_or("responses: no partition in DeleteRecords")?;
-        let (node, start) = (asked.place.node, part.low_watermark);
+        let node = asked.place.node;
+        let start = part.low_watermark;
         match ErrorCode(part.error_code) {
             _ if !self.topics.is_live(&partition.0) => Ok(()),
             ErrorCode::NONE if start < offset => {

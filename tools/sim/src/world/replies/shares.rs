@@ -118,7 +118,8 @@ impl World {
                 let record = records.iter().find(|record| record.offset == offset);
                 let record =
                     record.ok_or_else(|| format!("shares: {offset} comes without its record"))?;
-                let (due, count) = (record.due, range.delivery_count);
+                let due = record.due;
+                let count = range.delivery_count;
                 let is_open = |id| connections.contains_key(&id);
                 let delivery = Delivery { offset, count, is_delayed: due.is_some(), until };
                 checker.delivered((asked, ask), record, delivery, is_open)?;

@@ -26,7 +26,8 @@ impl World {
         let (codes, gain) = match &question.step {
             Step::Produce(batches) => {
                 let response = response(asked.version, frame)?;
-                let (mut codes, mut stored) = (Vec::new(), Vec::new());
+                let mut codes = Vec::new();
+                let mut stored = Vec::new();
                 for Batch { sent, .. } in batches {
                     let (code, _) = self.stored(asked, sent, AckLevel::Durable, &response)?;
                     codes.push(code);
@@ -109,7 +110,8 @@ impl World {
                 && asked.arrived_at.is_some()
                 && !question.by.is_modern
             {
-                let (correlation, gain) = (asked.correlation, Gain::Grant(grant));
+                let correlation = asked.correlation;
+                let gain = Gain::Grant(grant);
                 let answer = Answer { correlation, verdict: Reaction::Done, gain };
                 self.checker().check_answer(asked.sent_at, question, &answer, true)?;
             }

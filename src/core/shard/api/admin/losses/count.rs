@@ -32,7 +32,8 @@ impl Admin<'_> {
         response: IncrementalAlterConfigsResponse,
         commands: Vec<Option<Command>>,
     ) {
-        let (mut questions, mut losses) = (Questions::new(), Vec::new());
+        let mut questions = Questions::new();
+        let mut losses = Vec::new();
         let before = &self.control.catalog;
         let after = &before.after(&Vec::from_iter(commands.iter().flatten()));
         for topic in after.stored_topics() {
@@ -89,7 +90,8 @@ impl Admin<'_> {
 /// The cause for which a topic could lose records after a change, and the figure to ask its Raft
 /// groups for. `None` if it can't lose any.
 fn threat(before: (&Catalog, &Topic), after: (&Catalog, &Topic)) -> Option<(LossCause, Subject)> {
-    let ((catalog, topic), old) = (after, before.1.config.compaction);
+    let (catalog, topic) = after;
+    let old = before.1.config.compaction;
     let rules = [before.0.retention_rules(before.1), catalog.retention_rules(topic)];
     // Compaction only counts as the cause if it can remove a record before retention deletes it
     // anyway.

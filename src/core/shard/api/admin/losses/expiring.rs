@@ -22,7 +22,8 @@ impl Admin<'_> {
         partition: &Partition,
         [before, after]: [RetentionRules; 2],
     ) -> Option<Figure> {
-        let (catalog, clock) = (&self.control.catalog, &self.read_barrier.clock);
+        let catalog = &self.control.catalog;
+        let clock = &self.read_barrier.clock;
         let stored = RetainedPartition::of(log, partition, catalog)?;
         let then = self.next_retention();
         let start_under = |rules: RetentionRules| {
@@ -30,7 +31,8 @@ impl Admin<'_> {
             let measure = |Limit { ms, bytes }| Retention { timestamp: ms.and_then(ago), bytes };
             stored.cut(rules, measure).start
         };
-        let (from, to) = (start_under(before), start_under(after));
+        let from = start_under(before);
+        let to = start_under(after);
         // A follower or a new leader knows neither the ages nor the sizes of single packs. So it
         // counts all records in the bucket, as an upper bound.
         if to < stored.packed_end && log.settled.packed.whole_list().is_none() {

@@ -36,7 +36,8 @@ impl Admin<'_> {
             ShareChange::Delete => group.subscriptions.keys().copied().collect(),
             change => change.topics(),
         };
-        let (mut questions, mut starts) = (Questions::new(), BTreeMap::new());
+        let mut questions = Questions::new();
+        let mut starts = BTreeMap::new();
         for topic in topics.iter().filter_map(|topic| catalog.topic_by_id(topic)) {
             let Some(own) = group.subscriptions.get(&topic.id) else { continue };
             for (number, placement) in (0..).zip(&topic.partitions) {

@@ -127,7 +127,8 @@ impl Compactor {
         is_late: bool,
         proof: BarrierProof<'_>,
     ) -> Result<DueRound, Option<Waits>> {
-        let (key, log) = (partition.key, &context.group.log);
+        let key = partition.key;
+        let log = &context.group.log;
         let settled = &log.settled;
         let end = partition.high_watermark();
         let has_unsettled = partition.journal_from() < end;
@@ -189,7 +190,8 @@ impl Compactor {
         // records that are neither, so this round may end within that block.
         let owed = log.owed_compaction(partition, context.catalog);
         let owed = owed.filter(|owed| blocks.last().is_some_and(|last| *owed <= last.next));
-        let (until, is_late) = (until.max(owed.unwrap_or_default()), is_late || owed.is_some());
+        let until = until.max(owed.unwrap_or_default());
+        let is_late = is_late || owed.is_some();
         let tombstones_before = match around_losses {
             None => self.tombstones.droppable_before(context, partition, rules),
             Some(_) => None,
@@ -287,7 +289,8 @@ struct AroundLosses {
 impl AroundLosses {
     /// `None` if no record is missing, or if another member may have the missing ones.
     fn of(context: &SettleContext<'_>, partition: &Partition) -> Option<AroundLosses> {
-        let (key, settled) = (partition.key, &context.group.log.settled);
+        let key = partition.key;
+        let settled = &context.group.log.settled;
         if !settled.may_lack || !context.is_only_member() || settled.missing(partition).is_empty() {
             return None;
         }

@@ -152,7 +152,8 @@ fn ripe_before(context: &SettleContext<'_>, partition: &Partition, age_ms: i64) 
     if context.catalog.move_from(partition.key).is_some() {
         return Offset(0);
     }
-    let (key, settled) = (partition.key, &context.group.log.settled);
+    let key = partition.key;
+    let settled = &context.group.log.settled;
     let until = cleaned_ago(context, key, age_ms).min(settled.saved_until(partition));
     settled.manifest.outdated(key).map(|(_, from)| from).fold(until, Offset::min)
 }

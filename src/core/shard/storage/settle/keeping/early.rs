@@ -51,7 +51,8 @@ impl EarlyJobs {
         if slots.start == 0 {
             context.group.log.forget_met_urges();
         }
-        let (log, now) = (&context.group.log, context.now);
+        let log = &context.group.log;
+        let now = context.now;
         prune(&mut self.waiting, &log.partitions);
         self.unsettled.prune(&log.partitions);
         // Many partitions are checked over several turns. The first check only counts as done once
@@ -93,7 +94,8 @@ impl EarlyJobs {
         manifest: &Manifest,
         now: Now,
     ) -> bool {
-        let (from, end) = (partition.journal_from(), partition.high_watermark());
+        let from = partition.journal_from();
+        let end = partition.high_watermark();
         let from_now = UnsettledSince { end, since: now.time };
         let waiting = self.waiting.entry(partition.key).or_insert(from_now);
         if waiting.end <= from {

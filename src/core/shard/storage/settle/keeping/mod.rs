@@ -381,7 +381,8 @@ fn all_settlers(context: &SettleContext<'_>, slots: Range<usize>) -> Vec<Settler
 
 /// Describes a partition for a settle job, if it has unsettled records in the journal.
 fn settler(context: &SettleContext<'_>, partition: &Partition) -> Option<Settler> {
-    let (key, log) = (partition.key, &context.group.log);
+    let key = partition.key;
+    let log = &context.group.log;
     let entries = first_needed(context, partition)?..log.applied().end;
     // The job begins at the first offset that no block has. After a crash, blocks may already have
     // records that the checkpoint still expects in the journal.

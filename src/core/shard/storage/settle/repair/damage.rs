@@ -18,8 +18,11 @@ pub(crate) fn on_rotten(context: &mut SettleContext<'_>, key: PartitionKey, bloc
     settled.plan_now();
     // The log gets one line for a file, however many of its blocks are damaged.
     if settled.manifest.files()[&block.file].flaws.len() == 1 {
-        let (file, at) = (block.file, block.first_byte());
-        let (first, last, partition) = (block.first, block.next.0 - 1, context.describe(key));
+        let file = block.file;
+        let at = block.first_byte();
+        let first = block.first;
+        let last = block.next.0 - 1;
+        let partition = context.describe(key);
         let line = format!(
             "damaged block in dense file {file} at byte {at}, with offsets {first} to {last} of \
              {partition}"

@@ -151,7 +151,8 @@ fn empty_ranges(
     let blocks = blocks.filter(|block| manifest.flaw(block) != Some(Flaw::Stale));
     let with_batches = blocks.map(move |block| {
         let block @ Block { first, next, max_timestamp, .. } = block.within(rest.clone());
-        let (offsets, batches) = (first..next, Bytes::new());
+        let offsets = first..next;
+        let batches = Bytes::new();
         (BatchRange { key, offsets, max_timestamp, purged, dropped, batches }, Some(block))
     });
     let all = [(deleted, None), (packed, None)].into_iter().chain(with_batches);

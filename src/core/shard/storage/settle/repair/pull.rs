@@ -359,7 +359,8 @@ impl Pull {
         context: &mut SettleContext<'_>,
         failure: Option<&IoFailure>,
     ) -> PullPurpose {
-        let (now, purpose) = (context.now.time, self.storing.take().unwrap_or_default());
+        let now = context.now.time;
+        let purpose = self.storing.take().unwrap_or_default();
         match failure {
             _ if purpose == PullPurpose::Refetch => {}
             None => {
@@ -392,7 +393,9 @@ fn log_loss(context: &mut SettleContext<'_>, (key, offsets): &WantedRange) {
     } else {
         (LogLevel::Error, "The other nodes are asked for them")
     };
-    let (first, last, partition) = (offsets.start, offsets.end.0 - 1, context.describe(*key));
+    let first = offsets.start;
+    let last = offsets.end.0 - 1;
+    let partition = context.describe(*key);
     let line = format!(
         "settled records are missing, first offsets {first} to {last} of {partition}. {then}"
     );

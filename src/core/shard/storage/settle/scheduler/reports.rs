@@ -41,7 +41,8 @@ impl Scheduler {
             && progress.settlers.len() > items
         {
             for file in &mut report.files {
-                let (blocks, cleaned) = (take(&mut file.blocks), take(&mut file.cleaned));
+                let blocks = take(&mut file.blocks);
+                let cleaned = take(&mut file.cleaned);
                 list_in_manifest(context, Directory { blocks, cleaned, ..file.clone() });
             }
             let part = progress.settlers.split_off(progress.settlers.len() - items);

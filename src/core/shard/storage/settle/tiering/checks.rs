@@ -101,7 +101,8 @@ impl Checks {
         if context.bucket_owner().is_none() || !context.group.is_current() {
             return;
         }
-        let (log, now) = (&mut context.group.log, context.now.time);
+        let log = &mut context.group.log;
+        let now = context.now.time;
         // The list of packs whose records are on this disk is rebuilt if it lacks a block. Blocks
         // may have come back to the disk after the list has forgotten them.
         let is_outdated = self.list_lacks_block && now.since(self.list_made_at) >= LIST_LIFE_MIN;

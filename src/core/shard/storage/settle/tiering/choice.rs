@@ -99,7 +99,8 @@ impl UploadWaits {
         slots: Range<usize>,
         notes: &mut TieringNotes,
     ) {
-        let (log, now) = (&context.group.log, context.now.time);
+        let log = &context.group.log;
+        let now = context.now.time;
         let sizes = context.config.memory.packs;
         prune(&mut self.waiting, &log.partitions);
         for partition in log.partitions.within(slots) {
@@ -154,8 +155,10 @@ fn unpacked(
     uploads: &Uploads,
     partition: &Partition,
 ) -> impl Iterator<Item = Block> {
-    let (key, log) = (partition.key, &context.group.log);
-    let (manifest, end) = (&log.settled.manifest, context.upload_end(key));
+    let key = partition.key;
+    let log = &context.group.log;
+    let manifest = &log.settled.manifest;
+    let end = context.upload_end(key);
     let mut next = log.stores.packs.end(key).max(uploads.end(key)).max(partition.log_start());
     let blocks = manifest.blocks_from(key, next).iter().map_while(move |block| {
         let first = std::mem::replace(&mut next, block.next);

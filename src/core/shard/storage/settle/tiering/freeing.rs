@@ -87,7 +87,8 @@ impl Freeing {
     /// says that they are packed, so that a start doesn't miss them.
     pub fn checkpoint_new_packs(&mut self, context: &mut SettleContext<'_>) {
         let log = &context.group.log;
-        let (saved, packs) = (&log.settled.packed.saved, &log.stores.packs);
+        let saved = &log.settled.packed.saved;
+        let packs = &log.stores.packs;
         if saved.next >= packs.next || log.checkpoint.is_writing() {
             return;
         }
@@ -159,7 +160,8 @@ impl Freeing {
         partition: &Partition,
         packed_end: UploadedEnd,
     ) -> &'a [Block] {
-        let (key, log) = (partition.key, &context.group.log);
+        let key = partition.key;
+        let log = &context.group.log;
         let manifest = &log.settled.manifest;
         let blocks = manifest.blocks_from(key, Offset(0));
         let Some(oldest) = blocks.first().filter(|block| block.next <= packed_end.next) else {
@@ -171,7 +173,8 @@ impl Freeing {
             false => packed_end.next.min(context.upload_end(key)),
         };
         let is_copy = context.catalog.move_to(key).is_some();
-        let (is_short, is_full) = (self.is_disk_short(context), context.is_disk_full());
+        let is_short = self.is_disk_short(context);
+        let is_full = context.is_disk_full();
         let timestamp = proof.ago(topic.tiering.local_ms);
         let local_retention = Retention { timestamp, bytes: topic.tiering.local_bytes };
         let earlier_end = self.earlier_ends.entry(key).or_insert(packed_end);

@@ -42,7 +42,8 @@ impl Loading {
         is_needed: bool,
         local_lacks_block: bool,
     ) {
-        let (now, is_installing) = (context.now.time, context.group.is_installing());
+        let now = context.now.time;
+        let is_installing = context.group.is_installing();
         let log = &mut context.group.log;
         let packed = &mut log.settled.packed;
         if is_needed {

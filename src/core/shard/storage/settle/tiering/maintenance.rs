@@ -139,7 +139,8 @@ impl Maintenance {
     /// Notes which packs should be rewritten. Every `hutong.bucket.erase.ms`, all packs with
     /// deleted records are. If such a sweep has just ended, returns the time at which it began.
     fn plan_rewrites(&mut self, context: &SettleContext<'_>) -> Option<Wallclock> {
-        let (log, now) = (&context.group.log, context.now.wallclock);
+        let log = &context.group.log;
+        let now = context.now.wallclock;
         let list = log.settled.packed.whole_list().filter(|list| !list.packs().is_empty())?;
         let erase_ms = context.catalog.broker_config().bucket.erase_ms;
         self.sparse_since.retain(|number, _| list.with_deleted.contains(number));

@@ -106,7 +106,8 @@ impl Tiering {
         }
         let log = &mut context.group.log;
         for partition in log.partitions.within(slots.clone()) {
-            let (key, start) = (partition.key, partition.log_start());
+            let key = partition.key;
+            let start = partition.log_start();
             let Some(end) = log.stores.packs.ends.get(&key) else { continue };
             if let Some(list) = &mut log.settled.packed.list {
                 list.trim(key, start);
@@ -135,7 +136,8 @@ impl Tiering {
             self.warn(context, "the cluster has one, so start this node with its --bucket");
         }
         let leads = self.check_term(context);
-        let (log, now) = (&mut context.group.log, context.now.time);
+        let log = &mut context.group.log;
+        let now = context.now.time;
         let is_still_lost =
             |number: &u32, lost: &mut Lost| now < lost.until && log.stores.packs.is_live(*number);
         log.settled.packed.lost.retain(is_still_lost);
@@ -323,7 +325,8 @@ impl Tiering {
 
     /// Notes that an object is missing or damaged, and plans to upload its records again.
     pub fn on_lost(&mut self, context: &mut SettleContext<'_>, number: u32, loss: Loss) {
-        let (log, now) = (&mut context.group.log, context.now.time);
+        let log = &mut context.group.log;
+        let now = context.now.time;
         let Some(name) = log.stores.packs.name(log.id, number) else { return };
         let lost = &mut log.settled.packed.lost;
         self.checks.on_lost(number, lost.is_empty() && loss == Loss::Missing);

@@ -101,7 +101,8 @@ fn readable_list<'a>(context: &'a SettleContext<'_>) -> Option<&'a PackList> {
 
 /// The packed records that can't be read from the bucket. `None` while that isn't known.
 fn lost_records(context: &SettleContext<'_>) -> Option<Vec<WantedRange>> {
-    let (log, list) = (&context.group.log, readable_list(context)?);
+    let log = &context.group.log;
+    let list = readable_list(context)?;
     let store = &log.stores.packs;
     let is_readable = |pack| store.is_live(pack) && !log.settled.packed.lost.contains_key(&pack);
     let mut lost = Vec::new();

@@ -107,7 +107,8 @@ impl Uploads {
     }
 
     fn next_name(&mut self, context: &SettleContext<'_>) -> Option<ObjectName> {
-        let (owner, log) = (context.bucket_owner()?, &context.group.log);
+        let owner = context.bucket_owner()?;
+        let log = &context.group.log;
         let number = self.next_number.max(log.stores.packs.next);
         self.next_number = number.checked_add(1)?;
         let token = *self.token.get_or_insert_with(|| {

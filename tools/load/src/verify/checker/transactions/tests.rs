@@ -71,7 +71,8 @@ fn a_torn_transaction_is_found_whatever_its_outcome() {
 
 #[test]
 fn records_that_could_not_be_read_tear_nothing() {
-    let (mut trimmed, mut behind) = (saw([3, 0]), saw([3, 0]));
+    let mut trimmed = saw([3, 0]);
+    let mut behind = saw([3, 0]);
     trimmed[1].from = 15;
     (behind[1].until, behind[1].complete) = (10, false);
     assert_eq!(found(Committed, &trimmed, &[]), [(Trimmed, 3)]);
