@@ -39,6 +39,7 @@ mod control;
 pub mod counters;
 pub mod log;
 pub mod peers;
+mod read;
 pub mod repair;
 pub mod replication;
 pub mod report;

@@ -3,10 +3,10 @@
 
 use crate::packs::PackRecord;
 use crate::shard::Shard;
-use crate::shard::api::fetch::PackReadFailure;
 use crate::shard::boundary::bucket::BucketEvent;
 use crate::shard::log::packed::Loss;
 use crate::shard::peers::wire::admin_call::AdminCall;
+use crate::shard::read::bucket::pack_cache::PackReadFailure;
 use crate::shard::storage::settle::Scheduler;
 use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId};
 use hutong_protocol::model::time::Now;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use crate::replica::read_index::ReadIndexCheck;
 use crate::shard::api::fetch::Fetches;
-use crate::shard::api::fetch::ids::JobId;
 use crate::shard::api::fetch::job::Purpose;
+use crate::shard::read::ids::JobId;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::RaftGroupId;

@@ -8,6 +8,7 @@ use crate::shard::clients::access::Sessions;
 use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::connections::Connections;
 use crate::shard::cluster::view::ClusterView;
+use crate::shard::read::source::ReadContext;
 use crate::shard::repair::Repairs;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
@@ -24,15 +25,6 @@ pub(crate) struct FetchContext<'a> {
     pub connections: &'a mut Connections,
     pub sessions: &'a Sessions,
     pub quotas: &'a mut Quotas,
-    pub repairs: &'a mut Repairs,
-    pub outputs: &'a mut VecDeque<Output>,
-}
-
-/// The parts of the shard that reading records needs. None of them can send anything to a client.
-pub(crate) struct ReadContext<'a> {
-    pub memory: &'a MemorySizes,
-    pub catalog: &'a Catalog,
-    pub groups: &'a RaftGroups,
     pub repairs: &'a mut Repairs,
     pub outputs: &'a mut VecDeque<Output>,
 }

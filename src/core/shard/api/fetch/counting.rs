@@ -2,8 +2,8 @@
 
 use crate::shard::api::fetch::context::FetchContext;
 use crate::shard::api::fetch::job::{Fetch, NamedTopic};
-use crate::shard::api::fetch::progress::FetchPartition;
 use crate::shard::clients::connections::Direction;
+use crate::shard::read::progress::FetchPartition;
 use hutong_protocol::kafka::fetch::NO_SESSION;
 use hutong_protocol::model::ids::{ConnectionId, TopicId};
 

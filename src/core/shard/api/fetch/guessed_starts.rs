@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use crate::shard::api::fetch::ids::JobId;
 use crate::shard::api::fetch::job::Purpose;
-use crate::shard::api::fetch::progress::FetchPartition;
 use crate::shard::api::fetch::{FetchContext, Fetches};
+use crate::shard::read::ids::JobId;
+use crate::shard::read::progress::FetchPartition;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;

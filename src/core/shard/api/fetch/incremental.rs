@@ -7,11 +7,11 @@
 
 use kafka_protocol::messages::FetchRequest;
 
-use crate::shard::api::fetch::ids::JobId;
 use crate::shard::api::fetch::job::{Job, Purpose, push_partition};
 use crate::shard::api::fetch::session::FetchSession;
 use crate::shard::api::fetch::{FetchContext, Fetches};
 use crate::shard::boundary::request_ids::RequestContext;
+use crate::shard::read::ids::JobId;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{
     FETCH_TOPIC_IDS_FROM, FIRST_SESSION_EPOCH, NO_SESSION, NO_SESSION_EPOCH, next_session_epoch,

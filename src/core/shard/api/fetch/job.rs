@@ -10,9 +10,9 @@ use crate::replica::read_index::ReadIndexCheck;
 use crate::shard::api::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::api::fetch::for_broker::ReadFor;
 use crate::shard::api::fetch::lookups::Lookups;
-use crate::shard::api::fetch::progress::{ByteBudget, FetchPartition, ReadProgress, RecordsWanted};
 use crate::shard::api::fetch::racks::{LEAVES_FOLLOWER_FROM, check_rack};
 use crate::shard::boundary::request_ids::RequestContext;
+use crate::shard::read::progress::{ByteBudget, FetchPartition, ReadProgress, RecordsWanted};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{
     FETCH_TOPIC_IDS_FROM, NO_SESSION, READ_COMMITTED, UNDELAYED_TAG,

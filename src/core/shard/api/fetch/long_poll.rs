@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use crate::shard::api::fetch::ids::{JobId, PartId};
 use crate::shard::api::fetch::job::Purpose;
-use crate::shard::api::fetch::progress::FetchPartition;
 use crate::shard::api::fetch::{FetchContext, Fetches};
+use crate::shard::read::ids::{JobId, PartId};
+use crate::shard::read::progress::FetchPartition;
 use hutong_protocol::kafka::control_batch::MARKER_BYTES;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
@@ -255,8 +255,8 @@ impl Fetches {
 mod tests {
     use super::*;
     use crate::shard::api::fetch::job::{Fetch, Job};
-    use crate::shard::api::fetch::progress::{ByteBudget, ReadProgress, RecordsWanted};
     use crate::shard::boundary::request_ids::{RequestContext, RequestId};
+    use crate::shard::read::progress::{ByteBudget, ReadProgress, RecordsWanted};
     use hutong_protocol::kafka::header::RequestHeader;
     use hutong_protocol::limits::{LONG_POLL_PARTITIONS_MAX, MemorySizes};
     use hutong_protocol::model::position::Offset;

@@ -5,8 +5,8 @@ use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionRespons
 
 use crate::metadata::Catalog;
 use crate::shard::api::fetch::context::moved_place;
-use crate::shard::api::fetch::progress::ReadProgress;
 use crate::shard::boundary::request_ids::RequestContext;
+use crate::shard::read::progress::ReadProgress;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::position::Offset;
 

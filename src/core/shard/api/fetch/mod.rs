@@ -1,25 +1,14 @@
-//! Fetch requests, which read batches for consumers from the cache or from disk.
+//! Fetch requests: decides which records are read, and when and how they are sent. `shard/read`
+//! does the reading.
 //!
 //! Each fetch is tracked as a *job*, which has one *part* for each requested partition. A
 //! ListOffsets request by timestamp is a job, too, because it must read batches. This file keeps
-//! the jobs, continues them and answers them. `ids` has the ids of jobs and parts, and `context`
-//! has the shard's state that they borrow.
+//! the jobs, continues them and answers them.
 //!
-//! These files read records, and know nothing of requests or responses:
-//!
-//! - `progress`: the partitions that a job reads, and how far each has been read
-//! - `source`: reads these partitions, first those whose records are all in the cache
-//! - `reader`: collects the batches of one partition
-//! - `behind`, `chunks`: partitions that lag behind the cache share their reads of the journal
-//! - `settled`, `blocks`, `sweeps`: read records from dense files
-//! - `packed`, `pack_cache`: read records from the bucket
-//! - `search`: finds a record by its timestamp
-//! - `sieve`: leaves aborted batches out for readers of committed records
-//!
-//! These files decide which records are read, and when and how they are sent:
-//!
+//! - `context`: the shard's state that jobs borrow, and the checks of a partition
 //! - `job`: a request, with its partitions and its limits on bytes
 //! - `long_poll`: a fetch that found too few records waits for more
+//! - `cold`: a job waits for records that are only in the bucket
 //! - `catalog_changes`: checks a fetch again whose topic may have changed while it waited
 //! - `beyond_end`: a fetch from beyond the log's end waits for a read index check
 //! - `guessed_starts`: offset 0 may stand for the log start of an added partition
@@ -40,20 +29,20 @@ use slab::Slab;
 
 use crate::journal::buffer::Buffer;
 use crate::metadata::access::quota::QuotaKey;
-use crate::shard::api::fetch::blocks::BlockOf;
 use crate::shard::api::fetch::disk_readers::{BROKER, DiskReaders};
-use crate::shard::api::fetch::ids::{JobId, PartId};
 use crate::shard::api::fetch::incremental::FetchRoute;
 use crate::shard::api::fetch::job::{Job, Purpose};
 use crate::shard::api::fetch::lookups::Lookups;
-use crate::shard::api::fetch::progress::{FetchPartition, ReadProgress};
 use crate::shard::api::fetch::response::{answer_empty, fetch_response};
 use crate::shard::api::fetch::session_cache::SessionCache;
-use crate::shard::api::fetch::source::RecordSource;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::counters::{DiskReader, FetchMetrics};
+use crate::shard::read::dense::blocks::BlockOf;
+use crate::shard::read::ids::{JobId, PartId};
+use crate::shard::read::progress::{FetchPartition, ReadProgress};
+use crate::shard::read::source::RecordSource;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::api::FETCH_INDEX;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -63,45 +52,29 @@ use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId, ReadI
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
 
-mod behind;
 mod beyond_end;
-pub mod blocks;
 mod catalog_changes;
-mod chunks;
+mod cold;
 mod context;
 mod counting;
 mod disk_readers;
 mod for_broker;
 mod guessed_starts;
-mod ids;
 mod incremental;
 mod job;
 mod known_readers;
 pub mod list_offsets;
 mod long_poll;
 mod lookups;
-mod pack_cache;
-mod packed;
-mod progress;
 mod racks;
-mod reader;
 mod response;
-mod search;
 mod session;
 mod session_cache;
-mod settled;
-mod sieve;
-mod source;
-mod sweeps;
 
 pub(crate) use context::{FetchContext, place};
 pub(crate) use for_broker::{BrokerRead, BrokerReadResult, ReadFor, Worker};
 pub(crate) use known_readers::KnownReaders;
-pub(crate) use pack_cache::PackReadFailure;
-pub(crate) use progress::readable_end;
-pub(crate) use reader::Piece;
 pub(crate) use response::Response;
-pub(crate) use search::search_from;
 
 /// All reads in progress on a shard. Each is a *job*: a fetch, a search by timestamp, or a read
 /// that the broker makes for itself.
@@ -127,7 +100,7 @@ pub(crate) struct Fetches {
     /// The Raft groups whose consumers were just redirected to a follower in their rack.
     sent_away: Vec<RaftGroupId>,
     pending_checks: Vec<beyond_end::PendingCheck>,
-    pub cold: packed::ColdJobs,
+    pub cold: cold::ColdJobs,
     session_cache: SessionCache,
     metrics: FetchMetrics,
     disk_readers: DiskReaders,

@@ -3,8 +3,8 @@
 
 use crate::metadata::PartitionPlacement;
 use crate::shard::api::fetch::context::{FetchContext, check_epoch};
-use crate::shard::api::fetch::progress::FetchPartition;
 use crate::shard::cluster::view::ClusterView;
+use crate::shard::read::progress::FetchPartition;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::FetchPartitionHeader;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};

@@ -5,11 +5,11 @@ use bytes::Bytes;
 
 use crate::shard::api::fetch::context::{FetchContext, moved_place};
 use crate::shard::api::fetch::job::{Fetch, Job, NamedTopic};
-use crate::shard::api::fetch::progress::FetchPartition;
 use crate::shard::api::fetch::racks::send_to_leader;
-use crate::shard::api::fetch::reader::{PartitionReader, Piece};
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::RequestContext;
+use crate::shard::read::partition::{PartitionReader, Piece};
+use crate::shard::read::progress::FetchPartition;
 use hutong_protocol::kafka::api::FETCH_INDEX;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};

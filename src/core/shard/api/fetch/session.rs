@@ -10,10 +10,10 @@ use std::iter::repeat_n;
 use kafka_protocol::messages::FetchRequest;
 
 use crate::shard::api::fetch::context::FetchContext;
-use crate::shard::api::fetch::ids::JobId;
 use crate::shard::api::fetch::job::{NamedTopic, RequestedPartition, is_follower, push_partition};
-use crate::shard::api::fetch::progress::FetchPartition;
 use crate::shard::api::fetch::response::partition_header;
+use crate::shard::read::ids::JobId;
+use crate::shard::read::progress::FetchPartition;
 use hutong_protocol::kafka::fetch::{FIRST_SESSION_EPOCH, READ_COMMITTED};
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;

@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 
 use rustc_hash::FxHashMap;
 
-use crate::shard::api::fetch::ids::JobId;
 use crate::shard::api::fetch::session::{FetchSession, Sleepers};
 use crate::shard::api::random::Random;
+use crate::shard::read::ids::JobId;
 use hutong_protocol::limits::FETCH_SESSION_EVICTION_AGE;
 use hutong_protocol::model::time::Time;
 

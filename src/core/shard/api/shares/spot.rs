@@ -3,9 +3,11 @@
 use crate::metadata::{Catalog, PartitionPlacement, Reset, ShareConfig, ShareSubscription, Topic};
 use crate::partition::Partition;
 use crate::queues::{Env, Letters, Live, QueueId, QueueLeader, Rules};
-use crate::shard::api::fetch::{place, readable_end, search_from};
+use crate::shard::api::fetch::place;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
+use crate::shard::read::progress::readable_end;
+use crate::shard::read::search::search_from;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::model::ids::TopicId;

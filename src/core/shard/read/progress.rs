@@ -7,10 +7,10 @@ use rustc_hash::FxHashMap;
 
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
-use crate::shard::api::fetch::behind::Behind;
-use crate::shard::api::fetch::reader::{DiskCursor, PartitionReader, ReadGoal};
-use crate::shard::api::fetch::search::{FoundRecord, Search, Searches};
 use crate::shard::log::Log;
+use crate::shard::read::journal::behind::Behind;
+use crate::shard::read::partition::{DiskCursor, PartitionReader, ReadGoal};
+use crate::shard::read::search::{FoundRecord, Search, Searches};
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -85,7 +85,7 @@ impl ReadProgress {
     }
 
     /// The progress of a job with one search for each part.
-    pub(super) fn of_searches(parts: Vec<FetchPartition>, searches: Vec<Search>) -> ReadProgress {
+    pub(crate) fn of_searches(parts: Vec<FetchPartition>, searches: Vec<Search>) -> ReadProgress {
         ReadProgress { searches: Some(Searches::new(searches)), ..ReadProgress::new(parts, None) }
     }
 
@@ -128,7 +128,7 @@ impl ReadProgress {
     /// Hands the batches that were just read of the partition `at` to its search by timestamp, if
     /// the job has one. Returns whether the search needs further batches now.
     #[inline]
-    pub(super) fn searches_on(&mut self, at: usize, log: &Log, partition: &Partition) -> bool {
+    pub(crate) fn searches_on(&mut self, at: usize, log: &Log, partition: &Partition) -> bool {
         let Some(searches) = &mut self.searches else { return false };
         let FetchPartition { reader, error, .. } = &mut self.parts[at];
         let Some(reader) = reader.as_mut().filter(|_| error.is_none()) else { return false };
@@ -137,7 +137,7 @@ impl ReadProgress {
     }
 
     /// The record that the search by timestamp has found in the partition with the index `at`.
-    pub(super) fn found(&self, at: usize) -> Option<FoundRecord> {
+    pub(crate) fn found(&self, at: usize) -> Option<FoundRecord> {
         self.searches.as_ref()?.found(at)
     }
 
@@ -159,7 +159,7 @@ impl ReadProgress {
 
     /// Fails the partition with the index `at`, which can't be read past the damaged entry at this
     /// position.
-    pub(super) fn fail_at(&mut self, at: usize, position: Position) {
+    pub(crate) fn fail_at(&mut self, at: usize, position: Position) {
         self.parts[at].error = ErrorCode::KAFKA_STORAGE_ERROR;
         self.damaged.push((at, position));
     }
@@ -168,7 +168,7 @@ impl ReadProgress {
     /// entry. Other nodes may have sent a copy of its records while the job's other partitions were
     /// being read.
     #[inline]
-    pub(super) fn resume_behind_damage(&mut self, groups: &RaftGroups) {
+    pub(crate) fn resume_behind_damage(&mut self, groups: &RaftGroups) {
         self.damaged.retain(|&(at, position)| {
             let part = &mut self.parts[at];
             let Some(group) = part.group_id.and_then(|id| groups.get(id)) else { return false };
@@ -219,7 +219,7 @@ pub struct FetchPartition {
 
 impl FetchPartition {
     /// A partition whose batches are read. `error` says what is wrong with it, if anything is.
-    pub(super) fn new(
+    pub(crate) fn new(
         partition: i32,
         group_id: Option<RaftGroupId>,
         error: ErrorCode,
@@ -242,7 +242,7 @@ impl FetchPartition {
     }
 
     /// A partition whose records with these offsets are searched.
-    pub(super) fn of_search(
+    pub(crate) fn of_search(
         placement: PartitionPlacement,
         search: &Search,
         offsets: Range<Offset>,
@@ -268,13 +268,13 @@ impl FetchPartition {
     }
 
     /// Whether the first offset to read lies in the partition, or at its end.
-    pub(super) fn is_in_range_of(&self, partition: &Partition) -> bool {
+    pub(crate) fn is_in_range_of(&self, partition: &Partition) -> bool {
         (partition.log_start()..=partition.log_end()).contains(&self.from())
     }
 
     /// Creates the partition's reader if there is none and there is something to read. Returns the
     /// offset before which the reader must stop, or `None` if there is no reader.
-    pub(super) fn begin(&mut self, partition: &Partition, cursors: &mut Cursors) -> Option<Offset> {
+    pub(crate) fn begin(&mut self, partition: &Partition, cursors: &mut Cursors) -> Option<Offset> {
         let RecordsWanted { key, offset, committed_only, until, .. } = self.asked;
         let end = readable_end(partition, committed_only);
         self.held_at = (end < partition.high_watermark()).then_some(end);
@@ -298,7 +298,7 @@ impl FetchPartition {
 
     /// Clears the error and makes the reader look up its next records again, if the partition no
     /// longer needs the damaged journal entry at `damage`. Returns whether reading goes on.
-    pub(super) fn resume_behind(&mut self, damage: Position, partition: &Partition) -> bool {
+    pub(crate) fn resume_behind(&mut self, damage: Position, partition: &Partition) -> bool {
         let is_needed = partition.oldest_position().is_some_and(|oldest| oldest <= damage);
         let resumes = !is_needed && self.resumed_behind < Some(damage);
         let Some(reader) = self.reader.as_mut().filter(|_| resumes) else { return false };
@@ -332,7 +332,7 @@ pub struct RecordsWanted {
 
 impl RecordsWanted {
     /// All records from this offset on.
-    pub(super) fn all(key: PartitionKey, offset: Offset) -> RecordsWanted {
+    pub(crate) fn all(key: PartitionKey, offset: Offset) -> RecordsWanted {
         let bytes_max = usize::MAX;
         RecordsWanted {
             key,

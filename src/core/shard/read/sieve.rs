@@ -10,7 +10,7 @@
 use std::ops::Range;
 
 use crate::partition::Partition;
-use crate::shard::api::fetch::reader::Piece;
+use crate::shard::read::partition::Piece;
 use hutong_protocol::kafka::control_batch::{MARKER_BYTES, Marker};
 use hutong_protocol::kafka::fetch::AbortedTransaction;
 use hutong_protocol::kafka::record_batch::{self, BatchHeader};

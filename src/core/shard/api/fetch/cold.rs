@@ -11,14 +11,14 @@ use bytes::Bytes;
 
 use crate::packs::ObjectName;
 use crate::shard::api::fetch::Fetches;
-use crate::shard::api::fetch::blocks::BlockOf;
 use crate::shard::api::fetch::context::FetchContext;
-use crate::shard::api::fetch::ids::{JobId, PartId};
 use crate::shard::api::fetch::job::Purpose;
-use crate::shard::api::fetch::pack_cache::{
+use crate::shard::boundary::bucket::ObjectFailure;
+use crate::shard::read::bucket::pack_cache::{
     DEPTH_MAX, PackReadFailure, Prefetch, Rank, ReadAhead, Requester,
 };
-use crate::shard::boundary::bucket::ObjectFailure;
+use crate::shard::read::dense::blocks::BlockOf;
+use crate::shard::read::ids::{JobId, PartId};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::FETCH_WAIT_MS_MAX;
 use hutong_protocol::model::ids::RaftGroupId;

@@ -9,9 +9,9 @@
 //! record so far. If no record reaches the guess, it begins again with a lower one.
 
 use crate::partition::Partition;
-use crate::shard::api::fetch::reader::{PartitionReader, Piece};
 use crate::shard::log::Log;
 use crate::shard::log::settled::Settled;
+use crate::shard::read::partition::{PartitionReader, Piece};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::LOOKUP_BYTES_MAX;
 use hutong_protocol::model::position::Offset;
@@ -46,19 +46,19 @@ enum SearchGoal {
 
 /// The record that a search has found.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct FoundRecord {
+pub(crate) struct FoundRecord {
     pub offset: i64,
     pub timestamp: i64,
     pub leader_epoch: i32,
 }
 
 impl Searches {
-    pub(super) fn new(all: Vec<Search>) -> Box<Searches> {
+    pub(crate) fn new(all: Vec<Search>) -> Box<Searches> {
         Box::new(Searches { all, bytes_left: LOOKUP_BYTES_MAX })
     }
 
     /// The record that the search has found in the job's partition with the index `part`.
-    pub(super) fn found(&self, part: usize) -> Option<FoundRecord> {
+    pub(crate) fn found(&self, part: usize) -> Option<FoundRecord> {
         self.all[part].found
     }
 
@@ -66,7 +66,7 @@ impl Searches {
     /// request may name thousands of partitions, whose batches wouldn't fit into memory together.
     /// Returns whether the reader must go on now.
     #[cold]
-    pub(super) fn examine(
+    pub(crate) fn examine(
         &mut self,
         part: usize,
         reader: &mut PartitionReader,
@@ -103,18 +103,18 @@ impl Searches {
 
 impl Search {
     /// A search for the first record with this timestamp or a later one.
-    pub(super) fn first_from(timestamp: i64) -> Search {
+    pub(crate) fn first_from(timestamp: i64) -> Search {
         Search { wanted: SearchGoal::First, timestamp, guesses_left: 0, found: None }
     }
 
     /// A search for the first record with the largest timestamp.
-    pub(super) fn largest(log: &Log, partition: &Partition) -> Search {
+    pub(crate) fn largest(log: &Log, partition: &Partition) -> Search {
         let timestamp = guess(log, partition, i64::MAX).unwrap_or(0);
         Search { wanted: SearchGoal::Largest, timestamp, guesses_left: GUESSES_MAX, found: None }
     }
 
     /// The timestamp with which the search begins.
-    pub(super) fn timestamp(&self) -> i64 {
+    pub(crate) fn timestamp(&self) -> i64 {
         self.timestamp
     }
 

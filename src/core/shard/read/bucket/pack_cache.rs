@@ -13,9 +13,9 @@ use rustc_hash::FxHashMap;
 
 use crate::journal::buffer::Buffer;
 use crate::packs::ObjectName;
-use crate::shard::api::fetch::blocks::{BlockKey, BlockOf};
 use crate::shard::boundary::bucket::{BucketRequest, ObjectFailure};
 use crate::shard::boundary::output::Output;
+use crate::shard::read::dense::blocks::{BlockKey, BlockOf};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
@@ -39,7 +39,7 @@ const EXPIRY_PAUSE: Duration = Duration::from_millis(250);
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
 /// How many blocks of a partition are read ahead, at most.
-pub(super) const DEPTH_MAX: usize = 16;
+pub(crate) const DEPTH_MAX: usize = 16;
 
 /// Blocks of a pack that are at most this far apart are read with one request.
 const GAP_BYTES_MAX: u64 = 64 << 10;
@@ -51,7 +51,7 @@ const REMEMBERED_MAX: usize = 16_384;
 
 /// The state of a block in the cache.
 #[derive(Debug)]
-pub(super) enum Cached {
+pub(crate) enum Cached {
     Reading,
     Intact(Buffer),
     Lost,
@@ -67,7 +67,7 @@ struct CachedBlock {
 
 /// A block in the bucket that a fetch needs now or soon.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Prefetch {
+pub(crate) struct Prefetch {
     /// The pack that has the block.
     pub name: ObjectName,
     pub of: BlockOf,
@@ -81,7 +81,7 @@ pub(super) struct Prefetch {
 /// The urgency of a block. Lower ranks are read first. So all partitions of a client advance
 /// together, which matches their order in the packs, however its request orders them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Rank {
+pub(crate) struct Rank {
     /// How many blocks of the partition the fetch needs before this one.
     pub blocks_before: usize,
     /// When a fetch last finished a block of the partition.
@@ -90,7 +90,7 @@ pub(super) struct Rank {
 
 /// How far to read ahead from an offset that a consumer has reached.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReadAhead {
+pub(crate) struct ReadAhead {
     /// The number of blocks to read, including the one that has the offset.
     pub depth: usize,
     /// When the consumer finished the block before this offset.
@@ -104,7 +104,7 @@ impl ReadAhead {
 
 /// The fetch that asks for blocks from the bucket.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Requester {
+pub(crate) struct Requester {
     /// Identifies the connection or the queue. Clients get equal shares of the cache.
     pub client: u64,
     /// Whether the fetch can't be answered before a block arrives.
@@ -146,7 +146,7 @@ struct PackRead {
 
 /// The blocks from the bucket in a shard's memory.
 #[derive(Debug)]
-pub(super) struct PackCache {
+pub(crate) struct PackCache {
     now: Time,
     /// When the cache next searches for blocks whose time is up. Never, if it is empty.
     next_expiry: Time,

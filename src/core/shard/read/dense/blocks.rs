@@ -6,10 +6,10 @@ use std::time::Duration;
 use crate::dense::Block;
 use crate::dense::gather::AlignedRead;
 use crate::journal::buffer::Buffer;
-use crate::shard::api::fetch::ids::PartId;
-use crate::shard::api::fetch::progress::Reads;
-use crate::shard::api::fetch::sweeps::{SweepRead, Sweeps};
 use crate::shard::boundary::output::Output;
+use crate::shard::read::dense::sweeps::{SweepRead, Sweeps};
+use crate::shard::read::ids::PartId;
+use crate::shard::read::progress::Reads;
 use hutong_protocol::limits::DENSE_BLOCK_BYTES;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::Time;
@@ -28,14 +28,14 @@ pub struct BlockOf {
 
 /// Identifies a block among those of all Raft groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct BlockKey {
+pub(crate) struct BlockKey {
     group: RaftGroupId,
     file: DenseId,
     at: u64,
 }
 
 impl BlockOf {
-    pub(super) fn cache_key(&self) -> BlockKey {
+    pub(crate) fn cache_key(&self) -> BlockKey {
         BlockKey { group: self.group, file: self.block.file, at: self.block.at }
     }
 }

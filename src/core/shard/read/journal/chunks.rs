@@ -21,10 +21,10 @@ use crate::journal::Journal;
 use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
 use crate::journal::reader::{Behind, scan};
-use crate::shard::api::fetch::ids::JobId;
 use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::Output;
+use crate::shard::read::ids::JobId;
 use crate::shard::replication::checksum_chain::Judge;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, READ_AHEAD_CHUNKS, READ_CHUNK_BYTES, READ_CHUNKS_KEPT,

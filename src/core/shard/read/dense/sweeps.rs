@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 
 use crate::dense::gather::{AlignedRead, Gather, SweptBlock};
 use crate::journal::buffer::Buffer;
-use crate::shard::api::fetch::blocks::BlockOf;
+use crate::shard::read::dense::blocks::BlockOf;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 
 /// Identifies a dense file among those of all Raft groups.
 type DenseFileKey = (RaftGroupId, DenseId);
 
 /// One disk read of a *sweep*, which reads several scattered blocks of one file together.
-pub(super) struct SweepRead {
+pub(crate) struct SweepRead {
     pub name: DenseFileKey,
     /// The number that identifies the joint read of scattered blocks to which this disk read
     /// belongs.
@@ -93,7 +93,7 @@ impl Sweeps {
 
     /// The next disk read for scattered blocks. Begins to read another set of blocks if those under
     /// way need no more reads.
-    pub(super) fn next_read(&mut self) -> Option<SweepRead> {
+    pub(crate) fn next_read(&mut self) -> Option<SweepRead> {
         if self.running.values().all(|sweep| sweep.next.is_none()) {
             self.begin();
         }

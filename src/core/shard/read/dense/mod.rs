@@ -1,25 +1,32 @@
-//! Reads the partitions of a job whose next records are in dense files. Their blocks are read
+//! The third tier: reads the records that were settled into dense files. Their blocks are read
 //! concurrently, before the job reads anything from the journal's files.
+//!
+//! - `blocks`: reads blocks, and caches those that were read last
+//! - `sweeps`: reads the scattered blocks of a kept segment together
+
+pub(crate) mod blocks;
+mod sweeps;
 
 use crate::dense::Block;
 use crate::dense::manifest::Flaw;
+use crate::journal::buffer::Buffer;
 use crate::partition::Partition;
-use crate::shard::api::fetch::blocks::BlockOf;
-use crate::shard::api::fetch::context::ReadContext;
-use crate::shard::api::fetch::ids::PartId;
-use crate::shard::api::fetch::pack_cache::Cached;
-use crate::shard::api::fetch::progress::{ByteBudget, FetchPartition, ReadProgress, Reads};
-use crate::shard::api::fetch::reader::PartitionReader;
-use crate::shard::api::fetch::source::RecordSource;
+use crate::shard::read::dense::blocks::BlockOf;
+use crate::shard::read::ids::PartId;
+use crate::shard::read::partition::{PartitionReader, Piece, ReadGoal};
+use crate::shard::read::progress::{ByteBudget, FetchPartition, ReadProgress, Reads};
+use crate::shard::read::source::{ReadContext, RecordSource};
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, READ_AHEAD_CHUNKS};
+use hutong_protocol::model::position::Offset;
 
 impl RecordSource {
     /// Lets a partition of a fetch take its records from dense files and from the bucket, or from
     /// the older entries of the journal cache while those have them. Returns whether it goes on in
     /// the journal now.
-    pub(super) fn take_settled(
+    pub(crate) fn take_settled(
         &mut self,
         id: PartId,
         progress: &mut ReadProgress,
@@ -132,60 +139,10 @@ impl RecordSource {
         }
     }
 
-    /// Lets a partition of a fetch take its next block from the bucket, if that block is cached.
-    /// Returns whether it goes on reading.
-    #[cold]
-    fn take_packed(
-        &mut self,
-        part: &mut FetchPartition,
-        group: &RaftGroup,
-        budget: Option<ByteBudget>,
-        response_bytes_max: usize,
-        taken: &mut usize,
-        reads: &mut Reads,
-    ) -> bool {
-        let key = part.asked.key;
-        let packed = &group.log.settled.packed;
-        let reader = part.reader.as_mut().expect("it has begun");
-        reads.has_packed = true;
-        if reader.skips_older(|offset, timestamp| packed.search_from(key, offset, timestamp)) {
-            return true;
-        }
-        let Some(&block) =
-            packed.list.as_ref().and_then(|list| list.find(key, reader.next_offset()))
-        else {
-            let mut lacking = packed.list.iter().flat_map(|list| &list.lacking);
-            match packed.list.is_none() || lacking.any(|index| !packed.lost.contains_key(index)) {
-                true => part.is_cold = true,
-                false => part.lacks_block(),
-            }
-            return false;
-        };
-        let of = BlockOf { group: group.log.id, key, block };
-        match self.packs.get(&of) {
-            _ if reader.skips(&block) => return true,
-            _ if has_enough(budget, *taken, reads, reader, &block, response_bytes_max) => {}
-            None | Some(Cached::Reading) => part.is_cold = true,
-            Some(Cached::Lost) => part.lacks_block(),
-            Some(Cached::Intact(buffer)) => {
-                let before = reader.bytes;
-                let goes_on = reader.take_block(buffer, &block);
-                *taken += reader.bytes - before;
-                reads.bytes += block.read_bytes();
-                reads.has_blocks |= reader.bytes > before;
-                if reader.next_offset() >= block.next {
-                    self.packs.on_taken(&of, !reader.is_search());
-                }
-                return goes_on;
-            }
-        }
-        false
-    }
-
     /// Reads ahead for the partitions whose blocks don't fit into this response. In a kept segment
     /// their runs lie between those that are read anyway, so they cost little and serve the
     /// consumer's next fetches.
-    pub(super) fn read_along(&mut self, progress: &ReadProgress, context: &mut ReadContext<'_>) {
+    pub(crate) fn read_along(&mut self, progress: &ReadProgress, context: &mut ReadContext<'_>) {
         let groups = context.groups;
         let blocks = progress.parts.iter().filter(|part| !part.needs_block).filter_map(|part| {
             let group = part.group_id?;
@@ -198,7 +155,7 @@ impl RecordSource {
     }
 
     /// Continues a partition of a fetch after the read of its block has ended or `has_failed`.
-    pub(super) fn on_block(
+    pub(crate) fn on_block(
         &mut self,
         id: PartId,
         progress: &mut ReadProgress,
@@ -220,9 +177,49 @@ impl RecordSource {
     }
 }
 
+impl PartitionReader {
+    /// Skips a block that is empty, or older than the timestamp that is searched for. Returns
+    /// whether the reader is now past the block.
+    pub fn skips(&mut self, block: &Block) -> bool {
+        let is_older =
+            matches!(self.goal, ReadGoal::Timestamp(wanted) if block.max_timestamp < wanted);
+        self.forget_place();
+        if is_older || block.bytes == 0 {
+            self.next = block.next;
+        }
+        self.next == block.next
+    }
+
+    /// Takes the wanted batches from a block that was read. Returns whether the reader goes on with
+    /// the next block.
+    pub(crate) fn take_block(&mut self, buffer: &Buffer, block: &Block) -> bool {
+        self.used_chunks = true;
+        // A search only takes the batches up to its end offset. Other readers look at the rest of
+        // the block, so that they get the whole batch in which their end offset lies.
+        let end = if self.is_search() { self.end } else { block.next };
+        let block = block.within(self.next..end);
+        let place = block.batches(buffer.bytes());
+        let ReadGoal::Timestamp(wanted) = self.goal else {
+            let last_offset = Offset(block.next.0 - 1);
+            return self.take_from_disk(buffer, place, last_offset, block.max_timestamp);
+        };
+        let late = record_batch::batches(&buffer.bytes()[place.clone()])
+            .filter(|(_, batch)| batch.max_timestamp >= wanted || batch.max_timestamp < 0);
+        for (range, _) in late {
+            let start = place.start + range.start;
+            let end = place.start + range.end;
+            self.bytes += range.len();
+            self.disk_bytes += range.len();
+            self.pieces.push(Piece { buffer: buffer.clone(), start, end });
+        }
+        self.next = block.next;
+        self.bytes == 0
+    }
+}
+
 /// Whether a fetch stops reading before this block. The next fetch then begins with the whole
 /// block, so that it is read only once.
-fn has_enough(
+pub(crate) fn has_enough(
     budget: Option<ByteBudget>,
     taken: usize,
     reads: &Reads,
@@ -241,7 +238,7 @@ fn has_enough(
 impl FetchPartition {
     /// Notes that the partition's next records are missing or damaged. The error is only reported
     /// if no records before them can be delivered.
-    fn lacks_block(&mut self) {
+    pub(crate) fn lacks_block(&mut self) {
         self.needs_block = false;
         if self.reader.as_ref().is_none_or(|reader| reader.bytes == 0) {
             self.error = ErrorCode::KAFKA_STORAGE_ERROR;
