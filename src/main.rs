@@ -3,9 +3,10 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    // The library is compiled without this flag, so only this file can tell.
+    // The libraries are compiled without this flag, so only this file can tell.
     if cfg!(target_feature = "crt-static") {
         hutong_node::os::static_libc::use_built_in_lookups();
     }
-    hutong::cli::main()
+    hutong_node::os::program::set_name(env!("HUTONG_RELEASE"));
+    hutong_cli::main()
 }

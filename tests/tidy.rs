@@ -12,6 +12,8 @@ mod documents;
 mod layers;
 #[path = "tidy/owners.rs"]
 mod owners;
+#[path = "tidy/style.rs"]
+mod style;
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,4 @@
-//! Puts, gets, lists and deletes the objects of a bucket. Only this crate names `object_store`
-//! and tokio.
+//! Puts, gets, lists and deletes the objects of a bucket. Only this crate names `object_store`.
 //!
 //! An `address` names a `directory` or an object store in a `cloud`. The library `object_store`
 //! signs requests with the `credentials` of one source, and `transport` sends them. Each request

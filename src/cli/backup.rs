@@ -8,7 +8,7 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use kafka_protocol::messages::ListTransactionsRequest;
 
-use super::cluster_cmd::query::query_state;
+use super::cluster::query::query_state;
 use super::output::{human_bytes, plural, print};
 use super::progress::ProgressLine;
 use hutong_client::cluster::Cluster;

@@ -8,9 +8,10 @@ use anyhow::{Error, bail};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use crate::cli::output::{human_age, human_bytes, plural, print, print_as, table};
-use crate::cli::{UsageError, complain};
+use crate::complain;
+use crate::output::{human_age, human_bytes, plural, print, print_as, table};
 use hutong_bucket::{Address, Bucket, Options};
+use hutong_client::command_line::UsageError;
 use hutong_core::packs::ObjectName;
 use hutong_core::packs::adoption::{self, Objection};
 use hutong_core::packs::backups::{BackupChoice, choose_among};

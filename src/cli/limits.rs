@@ -11,8 +11,6 @@ pub const CONSOLE_JSON_BYTES_MAX: usize = 6 * CONSOLE_RECORD_BYTES_MAX;
 pub const CONSOLE_QUEUE_BYTES_MAX: usize = 4 << 20;
 /// How much `hutong consume` fetches from a broker at a time, unless one batch is larger.
 pub const CONSOLE_FETCH_BYTES: i32 = 2 << 20;
-/// How many bytes `hutong consume` decompresses at a time. It can't read a batch that holds more.
-pub const CONSOLE_DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
 /// How many jobs a queue's worker runs at a time (`--jobs`). That many fit into the usual limit of
 /// 1,024 open files.
 pub const WORKER_JOBS_MAX: u64 = 256;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use serde::Serializer;
 
+pub use hutong_protocol::model::units::human_bytes;
+
 /// The error that the reader of standard output has gone. That is no failure of the command: it
 /// happens in `hutong topic list | head -1`.
 #[derive(Debug, thiserror::Error)]
@@ -111,23 +113,6 @@ pub fn columns<T>(indent: usize, items: &[T], columns: &[Column<T>]) -> String {
 /// The value, or a dash if there is none.
 pub fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or("-".to_owned(), |value| value.to_string())
-}
-
-/// A size such as `512 B`, `4 KiB` or `1.5 GiB`.
-pub fn human_bytes(bytes: u64) -> String {
-    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    if bytes < 1024 {
-        return format!("{bytes} B");
-    }
-    let mut size = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    // 1023.95 would be shown as 1024.0, so it gets the next unit.
-    while size >= 1023.95 && unit + 1 < UNITS.len() {
-        size /= 1024.0;
-        unit += 1;
-    }
-    let number = format!("{size:.1}");
-    format!("{} {}", number.strip_suffix(".0").unwrap_or(&number), UNITS[unit])
 }
 
 /// A time such as `85 us`, `1.4 ms` or `2.0 s`.

@@ -13,10 +13,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::http::Method;
 
-use crate::schemas::{Http, Registry, RegistryFailure, read_answer};
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_client::login::{RegistryLogin, RegistryProperties};
+use hutong_client::registry::{Http, Registry, RegistryFailure, read_answer};
 use hutong_node::config::SchemaRegistry;
 use hutong_protocol::security::secret::Secret;
 use hutong_tls::client::ClientSettings;

@@ -3,13 +3,10 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::page::entrance::Entrance;
-use crate::{page, registry, rest};
 use hutong_node::config::{Config, ServeArgs};
 use hutong_node::data_dir::{ephemeral, mount_note};
-use hutong_node::http;
 use hutong_node::os::logging;
-use hutong_node::start::node::{self, Started};
+use hutong_node::start::node;
 
 /// How long `--wait-for-config` waits.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,25 +27,11 @@ pub fn run(args: ServeArgs) -> anyhow::Result<()> {
     if let Some(service_dir) = &config.service_dir {
         mount_note::check_and_renew(&config.data_dir, service_dir)?;
     }
-    let ended =
-        ephemeral::around(config, |config| node::run(config, |node| serve_http(config, node)));
+    let ended = ephemeral::around(config, |config| {
+        node::run(config, |node| hutong_http::serve(config, node))
+    });
     logging::close();
     ended
-}
-
-/// Starts the web UI, records over HTTP and the schema registry, as far as the node has them.
-fn serve_http(config: &Config, node: Started) {
-    let entrance = || Entrance::new(config, &node);
-    let page = page::server(config, entrance());
-    let for_rest = entrance();
-    let for_registry = entrance();
-    let rest = node.rest.and_then(|listener| rest::server(config, listener, for_rest));
-    let registry = node.registry.and_then(|port| registry::server(config, port, for_registry));
-    if let Err(error) =
-        http::start_on_demand([page, rest, registry].into_iter().flatten().collect())
-    {
-        tracing::warn!("no thread starts for the ports with HTTP: {error}");
-    }
 }
 
 fn wait_for(file: &Path) -> anyhow::Result<()> {

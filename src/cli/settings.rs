@@ -4,8 +4,8 @@ use std::str::FromStr;
 
 use serde_json::{Value, json};
 
-use crate::cli::complain;
-use crate::cli::output::table;
+use crate::complain;
+use crate::output::table;
 use hutong_client::cluster::Cluster;
 use hutong_client::settings::{
     Described, Of, describe, is_own, source, value, with_unit, without_effect,

@@ -7,8 +7,8 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use super::bucket::{StoreArgs, open_backup, url_of};
-use super::moment::Moment;
 use super::output::{human_age, human_bytes, plural};
+use hutong_client::moment::Moment;
 use hutong_client::records::now_ms;
 use hutong_node::backup::cluster::Contents;
 use hutong_node::backup::stored::{BackupKind, StoredBackup};

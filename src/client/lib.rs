@@ -16,6 +16,9 @@
 //! - `access`: users, ACLs and quotas
 //! - `rights`: asks for a right before a change of several parts
 //! - `mirror/`: copies topics from another cluster, with their offsets
+//! - `registry/`: a client of any schema registry
+//! - `json/`: records as JSON objects
+//! - `moment`, `position`: times and places in a partition, as users type them
 //! - `command_line/`: the options and errors that all tools share
 
 #![forbid(unsafe_code)]
@@ -26,13 +29,17 @@ pub mod cluster;
 pub mod command_line;
 pub mod connection;
 pub mod group;
+pub mod json;
 pub mod login;
 pub mod losses;
 pub mod mirror;
+pub mod moment;
+pub mod position;
 pub mod produce;
 pub mod queue;
 pub mod quorum;
 pub mod records;
+pub mod registry;
 pub mod rights;
 pub mod settings;
 #[cfg(test)]

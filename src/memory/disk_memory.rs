@@ -39,7 +39,8 @@ const SURPLUS_PAGES_MAX: usize = 128;
 const GAPS_DIVISOR: usize = 8;
 
 thread_local! {
-    static POOL: RefCell<ArenaPool> = const { RefCell::new(ArenaPool { arenas: Vec::new(), reserved: 0 }) };
+    static POOL: RefCell<ArenaPool> =
+        const { RefCell::new(ArenaPool { arenas: Vec::new(), reserved: 0 }) };
 }
 
 /// The arenas of one thread.

@@ -16,7 +16,7 @@
 //!   identity provider's keys, write the audit log, and note that a cluster has ACLs
 //! - `metrics/`, `counters`: report metrics, and count what the core can't see
 //! - `http/`: the server of the metrics, the web UI and records over HTTP
-//! - `schemas/`: the threads that follow the schema registry's topic, and check records against it
+//! - `registry/`: the threads that follow the schema registry's topic, and check records against it
 //! - `backup/`: copies the data directory of a running node
 //! - `bucket/`: sends the shards' requests to the bucket for tiered storage, and deletes unneeded
 //!   objects
@@ -35,5 +35,5 @@ pub mod mail;
 pub mod metrics;
 pub mod net;
 pub mod os;
-pub mod schemas;
+pub mod registry;
 pub mod start;

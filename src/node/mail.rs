@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::cache::Grant;
 use crate::counters::Counters;
 use crate::os::channel;
-use crate::schemas::SchemaMail;
+use crate::registry::SchemaMail;
 use hutong_core::dense::Report;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::Catalog;

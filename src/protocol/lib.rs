@@ -1,7 +1,7 @@
 //! The types, limits and wire protocols that all of Hutong shares. Nothing here does I/O.
 //!
 //! - `model`: ids, positions, times and other plain values
-//! - `limits`: every limit and size
+//! - `limits`: the limits and sizes of the core and the node
 //! - `kafka`: the protocol of clients
 //! - `duplex`: the frames that nodes send to each other
 //! - `security`: logins, principals and ACLs

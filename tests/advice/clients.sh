@@ -57,7 +57,7 @@ part_rights() {
     follow said 'acl allow'
     has t 1 10 "${ann[@]}"
 
-    follow "$root/src/page/web/views/access.js" 'quota set' --for-user ann --consumer-byte-rate 1
+    follow "$root/src/http/ui/web/views/access.js" 'quota set' --for-user ann --consumer-byte-rate 1
     refuses 'above 0' quota set --for-user ann --consumer-byte-rate 0
     follow said 'quota remove' --for-user ann
     has t 1 10 "${ann[@]}"

@@ -11,13 +11,17 @@ use crate::reference::all_commands;
 
 /// Where the routes stand: a file, a pattern for a route in it, and the route's name in the bench.
 const ROUTES: [(&str, &str, &str); 7] = [
-    ("src/page/api/mod.rs", r#""(/api/[^"]+)" =>"#, "GET page$1"),
-    ("src/page/api/changes.rs", r#""([a-z-]+)" =>[ \n{]*\([a-z_:]+,"#, "POST page/api/change/$1"),
-    ("src/page/site.rs", r#"\("([A-Z]+)", "(/[^"]*)""#, "$1 page$2"),
-    ("src/page/site.rs", r#": &str = "(/[^"]*)""#, "GET page$1"),
+    ("src/http/ui/api/mod.rs", r#""(/api/[^"]+)" =>"#, "GET page$1"),
+    (
+        "src/http/ui/api/changes.rs",
+        r#""([a-z-]+)" =>[ \n{]*\([a-z_:]+,"#,
+        "POST page/api/change/$1",
+    ),
+    ("src/http/ui/site.rs", r#"\("([A-Z]+)", "(/[^"]*)""#, "$1 page$2"),
+    ("src/http/ui/site.rs", r#": &str = "(/[^"]*)""#, "GET page$1"),
     ("src/node/metrics/mod.rs", r#""(/[^"]*)" =>"#, "GET metrics$1"),
-    ("src/rest/site.rs", r#"\("([A-Z]+)", "(/[^"]*)""#, "$1 rest$2"),
-    ("src/registry/api/routes.rs", r#"\("([A-Z]+)", "(/[^"]*)""#, "$1 registry$2"),
+    ("src/http/records/site.rs", r#"\("([A-Z]+)", "(/[^"]*)""#, "$1 rest$2"),
+    ("src/http/registry/api/routes.rs", r#"\("([A-Z]+)", "(/[^"]*)""#, "$1 registry$2"),
 ];
 
 #[test]

@@ -9,17 +9,18 @@ use std::fs;
 use std::path::Path;
 
 use clap::{Arg, Command};
-use hutong::cli::limits::*;
-use hutong::page::limits::*;
-use hutong::port::limits::*;
-use hutong::registry::limits::*;
-use hutong::rest::limits::*;
-use hutong::schemas::limits::*;
+use hutong_cli::limits::*;
+use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
+use hutong_client::registry::limits::*;
 use hutong_core::metadata::{
     BalanceMode, BrokerConfig, BrokerFacts, DescribedConfig, ForAllTopics, GroupConfigs,
     TopicConfig,
 };
 use hutong_core::shard::clients::access::needs::NEEDS;
+use hutong_http::records::limits::*;
+use hutong_http::registry::limits::*;
+use hutong_http::shared::limits::*;
+use hutong_http::ui::limits::*;
 use hutong_node::metrics::METRICS_CLIENTS_MAX;
 use hutong_node::metrics::families::FAMILIES;
 use hutong_protocol::kafka::api::APIS;
@@ -158,7 +159,7 @@ fn leaves(command: &Command, words: &str) -> Vec<(String, Command)> {
 }
 
 pub fn all_commands() -> Vec<(String, Command)> {
-    let mut program = hutong::cli::command().disable_help_subcommand(true);
+    let mut program = hutong_cli::command().disable_help_subcommand(true);
     // This gives each command the options of the commands above it.
     program.build();
     leaves(&program, "hutong")
@@ -209,7 +210,7 @@ fn description(command: &Command) -> String {
 }
 
 fn serve() -> String {
-    options(hutong::cli::command().find_subcommand("serve").unwrap().get_arguments()).concat()
+    options(hutong_cli::command().find_subcommand("serve").unwrap().get_arguments()).concat()
 }
 
 /// A line for each option.
@@ -312,7 +313,7 @@ fn limit(name: &str) -> String {
     let digits = value_of! {
         ABORTED_TRANSACTIONS_MAX ACLS_BYTES_MAX ACLS_MAX ACLS_PER_CHANGE_MAX
         CHECKPOINT_JOURNAL_BYTES CLASSIC_PROTOCOLS_MAX COMMIT_METADATA_BYTES_MAX
-        CONFIGURED_GROUPS_MAX CONNECTION_UNSENT_BYTES_MAX CONSOLE_DECOMPRESSED_BYTES_MAX
+        CONFIGURED_GROUPS_MAX CONNECTION_UNSENT_BYTES_MAX FETCH_DECOMPRESSED_BYTES_MAX
         CONSOLE_QUEUE_BYTES_MAX CONSUMER_GROUPS_BYTES_MAX CONSUMER_GROUPS_MAX
         CONSUMER_GROUP_BATCH_BYTES_MAX CONSUMER_GROUP_BYTES_MAX CONSUMER_GROUP_MEMBERS_MAX
         CONSUMER_GROUP_NAME_BYTES_MAX CONSUMER_GROUP_REGEXES_MAX FETCH_RESPONSE_BYTES_MAX

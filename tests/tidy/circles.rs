@@ -10,15 +10,11 @@ type Names = Vec<String>;
 /// All circles of the crate with this `lib.rs`, each as the paths of its files.
 pub fn of_crate(lib: &str) -> BTreeSet<Vec<String>> {
     let folder = lib.trim_end_matches("lib.rs");
-    let mut crates = files(folder, "/lib.rs");
-    crates.retain(|other| other != lib);
     let mut modules = BTreeMap::new();
     for path in files(folder, ".rs").into_iter().filter(|path| !path.contains("test")) {
-        if !crates.iter().any(|other| path.starts_with(other.trim_end_matches("lib.rs"))) {
-            let names = path[folder.len()..].trim_end_matches(".rs").split('/');
-            let names = names.filter(|name| !matches!(*name, "mod" | "lib"));
-            modules.insert(names.map(String::from).collect::<Names>(), path);
-        }
+        let names = path[folder.len()..].trim_end_matches(".rs").split('/');
+        let names = names.filter(|name| !matches!(*name, "mod" | "lib"));
+        modules.insert(names.map(String::from).collect::<Names>(), path);
     }
     let file_of = |item: Names| (0..=item.len()).rev().find_map(|n| modules.get(&item[..n]));
     let imports: BTreeMap<&String, BTreeSet<&String>> = modules

@@ -11,7 +11,7 @@ const NOTE_HEADINGS: &[&str] = &["## Question", "## Command", "## Result", "## D
 #[test]
 fn the_code_map_names_the_modules_there_are() {
     let map = read("docs/ARCHITECTURE.md");
-    let libs = ["src/main.rs", "src/lib.rs", "src/protocol/lib.rs", "src/core/lib.rs"];
+    let libs = ["src/main.rs", "src/protocol/lib.rs", "src/core/lib.rs"];
     let mut named = BTreeSet::from(libs.map(String::from));
     let mut broken = Vec::new();
     for section in map.split("\n### `").skip(1) {

@@ -24,7 +24,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("core/queues", &["kafka", "limits", "model", "replicated"]),
     ("core/", &["limits", "model"]),
     // The checks of records read Produce requests, and the registry's topic holds batches.
-    ("node/schemas", &["kafka", "limits", "model", "shard"]),
+    ("node/registry", &["kafka", "limits", "model", "shard"]),
     // From `kafka`, only the end of a frame is needed, because sockets deliver bytes and a shard
     // takes complete frames, and the findings about the bucket that a shard passes on. From
     // `metadata`, a node needs its cluster's layout and first settings, and a backup the deleted
@@ -62,7 +62,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     // It sends requests to nodes that Kafka clients can't send, and knows which of Kafka's settings
     // have other names here.
     (
-        "cli/cluster_cmd",
+        "cli/cluster/",
         &[
             "kafka",
             "limits",
@@ -77,7 +77,6 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("cli/apply/order", &["metadata", "model", "security"]),
     // It works on a bucket, without a cluster.
     ("cli/bucket.rs", &["model::text", "packs"]),
-    ("lib.rs", CORE),
     // All others are clients like any other.
     ("", &["kafka", "limits", "model", "security"]),
 ];
@@ -91,6 +90,7 @@ const SHARD_IMPORTS: &[(&str, &[&str])] = &[
     ("log", &["boundary", "counters"]),
     ("replication", &["boundary", "log", "peers"]),
     ("repair", &["boundary", "peers", "replication"]),
+    ("read", &["boundary", "log", "repair", "replication"]),
     ("start", &["boundary", "log", "peers", "repair", "replication"]),
     ("restore", &["boundary", "log", "peers", "repair", "replication", "start"]),
     ("cluster", &["boundary", "log", "peers", "replication", "start"]),
@@ -106,6 +106,7 @@ const SHARD_IMPORTS: &[(&str, &[&str])] = &[
             "counters",
             "log",
             "peers",
+            "read",
             "repair",
             "replication",
             "storage",
@@ -122,6 +123,7 @@ const SHARD_IMPORTS: &[(&str, &[&str])] = &[
             "counters",
             "log",
             "peers",
+            "read",
             "repair",
             "replication",
             "start",
@@ -169,7 +171,7 @@ fn imports_go_only_where_the_table_allows() {
                         broken.push(format!("{path}:{number}: {module} is not in {allowed:?}"));
                     }
                 }
-                if line.contains(&format!("{root}{{")) && file.path != "src/lib.rs" {
+                if line.contains(&format!("{root}{{")) {
                     broken.push(format!("{}:{number}: write one `use {root}` for each", file.path));
                 }
             }

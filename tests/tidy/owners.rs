@@ -34,7 +34,7 @@ const OWNERS: &[Owner] = &[
     Owner { name: "Clients", folders: &["clients"], may_change: &["Peers"] },
     Owner {
         name: "Apis",
-        folders: &["api"],
+        folders: &["api", "read"],
         may_change: &["Peers", "RaftGroups", "Cluster", "Storage", "Clients"],
     },
 ];

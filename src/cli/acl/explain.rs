@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use super::list::read;
 use super::words::{Resource, Resources, check_operation, operation, operations_on, principal};
-use crate::cli::FoundBad;
-use crate::cli::access_settings::{ALLOW_EVERYONE, AccessSettings};
-use crate::cli::output::print_as;
+use crate::FoundBad;
+use crate::access_settings::{ALLOW_EVERYONE, AccessSettings};
+use crate::output::print_as;
 use hutong_client::access::{AclsOff, acl_to_json};
 use hutong_client::cluster::Cluster;
 use hutong_client::settings::{Of, describe, value_of};

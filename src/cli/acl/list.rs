@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::Args;
 
 use super::words::{Resource, Resources, principal};
-use crate::cli::output::{Column, columns, plural, print, print_json};
+use crate::output::{Column, columns, plural, print, print_json};
 use hutong_client::access::{self, acl_to_json};
 use hutong_client::cluster::Cluster;
 use hutong_protocol::model::text::printable;

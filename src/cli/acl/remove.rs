@@ -5,7 +5,7 @@ use clap::Args;
 
 use super::list::{read, report};
 use super::words::{Resource, Resources, operation, principal};
-use crate::cli::output::print;
+use crate::output::print;
 use hutong_client::access::remove_acls;
 use hutong_client::cluster::Cluster;
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};

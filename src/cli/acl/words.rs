@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::cli::user::bare;
+use crate::user::bare;
 use hutong_client::command_line::UsageError;
 use hutong_protocol::security::acl::{
     CLUSTER_NAME, Operation, Pattern, ResourceKind, WILDCARD, is_principal,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::rules::{Acls, Quota};
-use crate::cli::{complain, user};
+use crate::{complain, user};
 use hutong_client::access::shown;
 use hutong_node::config::text_file;
 use hutong_protocol::model::text::line_at;

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::file::{is_default, text_of};
-use crate::cli::acl::words::{check_operation, operation, pattern, principal};
-use crate::cli::{complain, quota, user};
+use crate::acl::words::{check_operation, operation, pattern, principal};
+use crate::{complain, quota, user};
 use hutong_client::access::{Entity, Quotas};
 use hutong_protocol::security::acl::{
     Acl, CLUSTER_NAME, Pattern, Permission, ResourceKind, WILDCARD,
@@ -18,7 +18,7 @@ use hutong_protocol::security::acl::{
 
 /// The ACLs that one `[[acls]]` table of the file stands for. There is at least one.
 #[derive(Clone, Deserialize, Serialize)]
-#[serde(try_from = "Rule", into = "Rule")]
+#[serde(try_from = "AclRule", into = "AclRule")]
 pub struct Acls(pub Vec<Acl>);
 
 /// An `[[acls]]` table as the file has it.

@@ -11,8 +11,8 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use time::{Duration, OffsetDateTime};
 
 use super::files::CertificateFiles;
-use crate::cli::output::print;
-use crate::cli::user;
+use crate::output::print;
+use crate::user;
 use hutong_client::login::random;
 use hutong_tls::pem::Pem;
 

@@ -10,7 +10,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::create::{NodeWithCa, host, with_own_ca};
-use crate::cli::output::print;
+use crate::output::print;
 use hutong_client::login::random;
 use hutong_protocol::model::text::printable;
 use hutong_tls::https;

@@ -11,7 +11,7 @@ use time::OffsetDateTime;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 
-use crate::cli::output::{plural, print, print_json, table};
+use crate::output::{plural, print, print_json, table};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::subject::subject_of;
 use hutong_tls::pem::Pem;

@@ -5,14 +5,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Error, Result, anyhow};
 
-use crate::cli::complain;
-use crate::cli::output::human_plural;
-use crate::cli::registry::Remote;
-use crate::cli::schema::names::EncodedParts;
-use crate::json::print::DecodedField;
-use crate::schemas::{Cache, Decoded, Decoder, RegistryFailure, Subjects, field_of, name_in_words};
+use crate::complain;
+use crate::output::human_plural;
+use crate::registry::Remote;
+use crate::schema::names::EncodedParts;
+use hutong_client::json::print::DecodedField;
 use hutong_client::records::Record;
 use hutong_client::records::retry::RetryTimeout;
+use hutong_client::registry::{
+    Cache, Decoded, Decoder, RegistryFailure, Subjects, field_of, name_in_words,
+};
 use hutong_schema::registry::subject::DEFAULT_CONTEXT;
 use hutong_schema::wire::RecordPart;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::cli::escapes::{put_harmless, put_unescaped};
+use crate::escapes::{put_harmless, put_unescaped};
 use hutong_client::records::Record;
 use hutong_schema::wire;
 

@@ -13,8 +13,8 @@ use anyhow::{Result, bail};
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use crate::cli::complain;
-use crate::cli::output::StdoutClosed;
+use crate::complain;
+use crate::output::StdoutClosed;
 
 /// How long a slow reader may delay a rebalance, or the end of the command after a signal.
 pub const READER_GRACE: Duration = Duration::from_secs(2);

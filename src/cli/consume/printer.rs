@@ -11,8 +11,8 @@ use super::ConsumeArgs;
 use super::decode::Decoding;
 use super::format::{Format, Style};
 use super::pipe::{Pipe, Piped};
-use crate::cli::output::write_failure;
-use crate::json::print::{DecodedField, put_decoded};
+use crate::output::write_failure;
+use hutong_client::json::print::{DecodedField, put_decoded};
 use hutong_client::records::Record;
 use hutong_schema::wire::RecordPart;
 

@@ -16,9 +16,9 @@ use anyhow::{Error, Result};
 use super::decode::Undecoded;
 use super::pipe::{Pipe, Piped, READER_GRACE};
 use super::printer::RecordPrinter;
-use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 use hutong_client::cluster::PartitionName;
 use hutong_client::group::member::Offsets;
+use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
 use hutong_client::records::Fetched;
 use hutong_protocol::model::ids::TopicId;
 
@@ -144,7 +144,7 @@ impl ConsumeProgress {
         let mut advance = |printer: &mut RecordPrinter, next| {
             self.advance(partition, topic_id, &mut written, next, printer.take_piped())
         };
-        let mut bytes_left = CONSOLE_DECOMPRESSED_BYTES_MAX;
+        let mut bytes_left = FETCH_DECOMPRESSED_BYTES_MAX;
         let mut goes_on = Ok(true);
         let next = fetched.read(&mut bytes_left, |record| {
             if record.offset >= stop {

@@ -9,8 +9,8 @@ use anyhow::{Context, Error, Result};
 
 use super::ConsumeArgs;
 use super::progress::ConsumeProgress;
-use crate::cli::complain;
-use crate::cli::limits::CONSOLE_FETCH_BYTES;
+use crate::complain;
+use crate::limits::CONSOLE_FETCH_BYTES;
 use hutong_client::cluster::{Dialer, PartitionName};
 use hutong_client::connection::{Connection, check};
 use hutong_client::records::leaders::TopicIds;

@@ -17,12 +17,12 @@ use super::printer::RecordPrinter;
 use super::progress::{ConsumeProgress, PartitionCursor, offsets_of};
 use super::reader::{self, Event};
 use super::topics::ConsumedTopics;
-use crate::cli::complain;
-use crate::cli::moment::looks_like_seconds;
-use crate::cli::output::StdoutClosed;
-use crate::cli::position::Position;
+use crate::complain;
+use crate::output::StdoutClosed;
 use hutong_client::cluster::{Cluster, PartitionName};
 use hutong_client::group::member::{GroupConsumer, Offsets};
+use hutong_client::moment::looks_like_seconds;
+use hutong_client::position::Position;
 use hutong_client::records::retry::{Interrupted, RetryTimeout, TICK};
 
 struct ConsumeSession<'a> {

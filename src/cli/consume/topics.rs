@@ -8,8 +8,8 @@ use kafka_protocol::messages::TopicName;
 use regex::RegexSet;
 
 use super::ConsumeArgs;
-use crate::cli::patterns::whole_names;
-use crate::cli::{complain, nearest};
+use crate::patterns::whole_names;
+use crate::{complain, nearest};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_client::records::leaders::{PartitionLeaders, REFRESH, TopicIds};

@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::json;
 
 use super::report::Check;
-use crate::cli::output::plural;
+use crate::output::plural;
 use hutong_node::config::{ContainerLimits, allowed_cpus};
 use hutong_protocol::model::text::printable;
 

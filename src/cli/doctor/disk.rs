@@ -13,7 +13,7 @@ use super::measure::{Run, Runs, measure};
 use super::paced::{self, WritePace};
 use super::report::Check;
 use super::scratch::ScratchFile;
-use crate::cli::output::{human_bytes, human_count, human_duration};
+use crate::output::{human_bytes, human_count, human_duration};
 use hutong_node::os::executor::start_executor;
 
 /// The measurement takes about five seconds. Without a limit, a disk that hangs would make the

@@ -5,7 +5,7 @@ use nix::sys::utsname::uname;
 use serde_json::json;
 
 use super::report::Check;
-use crate::cli::output::{human_bytes, human_count};
+use crate::output::{human_bytes, human_count};
 use hutong_node::config::{ByteSize, ContainerLimits, Io};
 use hutong_node::os::executor::{ON_EPOLL, RING_BYTES, UringRefusal, try_io_uring};
 use hutong_node::os::host::status_field;

@@ -10,7 +10,7 @@ use hdrhistogram::Histogram;
 use serde_json::json;
 
 use super::report::Check;
-use crate::cli::output::{human_bytes, human_duration};
+use crate::output::{human_bytes, human_duration};
 
 const MESSAGE_BYTES: usize = 100;
 const ROUNDS_MAX: u32 = 20_000;

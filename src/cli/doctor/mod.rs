@@ -23,7 +23,7 @@ use clap::Args;
 
 use super::FoundBad;
 use super::output::print_as;
-use crate::cli::bucket::StoreArgs;
+use crate::bucket::StoreArgs;
 use hutong_client::command_line::UsageError;
 use hutong_node::bucket::link::PROBE_TIMEOUT;
 use hutong_node::config::{ByteSize, Config, ContainerLimits, Io};

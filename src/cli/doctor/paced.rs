@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::measure::{complete, fill, filled, new_histogram};
 use super::report::Check;
-use crate::cli::output::{human_bytes, human_count, human_duration};
+use crate::output::{human_bytes, human_count, human_duration};
 use hutong_node::os::direct_file::DirectFile;
 use hutong_node::os::disk_memory::DiskBuffer;
 use hutong_node::os::executor::{sleep, spawn_local};

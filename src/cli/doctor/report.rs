@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::cli::output::table;
+use crate::output::table;
 
 /// How good a result is. The levels are ordered, so the worst level of several results is the
 /// greatest.

@@ -17,7 +17,7 @@ use super::device::check as device_check;
 use super::kernel::{KernelVersion, kernel_version};
 use super::report::{Check, Level};
 use super::scratch::ScratchFile;
-use crate::cli::output::human_bytes;
+use crate::output::human_bytes;
 use hutong_node::os::file_system::{Mount, NO_FALLOCATE, can_reserve, mount_of, weakness};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, JOURNAL_DISK_BYTES_MIN};
 

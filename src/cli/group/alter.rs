@@ -3,8 +3,8 @@
 use anyhow::Context;
 use clap::Args;
 
-use crate::cli::output::{plural, print};
-use crate::cli::settings::{Setting, changes, in_effect, warn_of_idle, with_old_values};
+use crate::output::{plural, print};
+use crate::settings::{Setting, changes, in_effect, warn_of_idle, with_old_values};
 use hutong_client::cluster::Cluster;
 use hutong_client::settings::{Of, alter};
 use hutong_protocol::model::text::printable;

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
-use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 use hutong_client::cluster::{Cluster, PartitionName};
 use hutong_client::connection::check;
+use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
 use hutong_client::records::{FetchOptions, fetch, now_ms};
 use hutong_client::topic::offsets::by_leader;
 
@@ -82,7 +82,7 @@ impl Ages {
             let fetched = fetch(leader, topic, &[(*partition, next)], ONE_BATCH)?.pop();
             let fetched = fetched.context("the client is over its quota")?;
             check(fetched.code.0, None)?;
-            next = fetched.read(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record| {
+            next = fetched.read(&mut { FETCH_DECOMPRESSED_BYTES_MAX }, |record| {
                 timestamp = Some(record.timestamp);
                 ControlFlow::Break(())
             })?;

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use clap::Args;
 use kafka_protocol::messages::DeleteGroupsRequest;
 
-use crate::cli::output::print;
+use crate::output::print;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
 use hutong_client::group::coordinator::{Subject, group_id};

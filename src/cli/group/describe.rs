@@ -8,8 +8,8 @@ use kafka_protocol::messages::TopicName;
 use serde_json::{Value, json};
 
 use super::list::field;
-use crate::cli::output::{Column, columns, or_dash, plural, print_each};
-use crate::cli::settings;
+use crate::output::{Column, columns, or_dash, plural, print_each};
+use crate::settings;
 use hutong_client::cluster::Cluster;
 use hutong_client::group::consumer_group::{ConsumerGroup, MemberDescription, group};
 use hutong_client::group::coordinator::{Committed, Subject, committed};

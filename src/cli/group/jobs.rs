@@ -7,8 +7,8 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::list::up_to;
-use crate::cli::output::{human_age, or_dash, plural, print, print_json, table};
-use crate::cli::settings;
+use crate::output::{human_age, or_dash, plural, print, print_json, table};
+use crate::settings;
 use hutong_client::cluster::Cluster;
 use hutong_client::group::reset::topic_names;
 use hutong_client::group::settings::settings;

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::behind::Ages;
-use crate::cli::output::{human_age, or_dash, print, print_json, table};
+use crate::output::{human_age, or_dash, print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::group::standing::{Standing, standings};

@@ -10,7 +10,7 @@ use std::path::Path;
 use csv::{Reader, ReaderBuilder, StringRecord};
 use kafka_protocol::messages::TopicName;
 
-use crate::cli::{complain, input_file};
+use crate::{complain, input_file};
 use hutong_client::cluster::topic;
 use hutong_client::command_line::UsageError;
 use hutong_protocol::model::text::{decode, printable};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kafka_protocol::messages::TopicName;
 use serde_json::{Value, json};
 
-use crate::cli::output::{Column, columns, human_age, or_dash};
+use crate::output::{Column, columns, human_age, or_dash};
 use hutong_client::queue::describe::{DescribedQueue, Queues};
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::model::text::printable;

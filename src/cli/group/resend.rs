@@ -6,9 +6,9 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::cli::complain;
-use crate::cli::output::{plural, print};
-use crate::cli::retry::RetryArgs;
+use crate::complain;
+use crate::output::{plural, print};
+use crate::retry::RetryArgs;
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::queue::describe::{queues, share_group};

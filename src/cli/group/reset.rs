@@ -9,15 +9,15 @@ use serde_json::json;
 
 use super::plan::from_file;
 use super::target::PartitionsArg;
-use crate::cli::moment::Moment;
-use crate::cli::output::{or_dash, plural, print, print_json, table};
-use crate::cli::{complain, nearest};
+use crate::output::{or_dash, plural, print, print_json, table};
+use crate::{complain, nearest};
 use hutong_client::cluster::{Cluster, PartitionName};
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::explained;
 use hutong_client::group::consumer_group::{find, group};
 use hutong_client::group::coordinator::Committed;
 use hutong_client::group::reset::{Reset, ResetTarget};
+use hutong_client::moment::Moment;
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]

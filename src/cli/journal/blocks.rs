@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::inspect::{full_name, topic_partition};
 use super::settled::{Settled, missing_to_text};
 use super::walk::BadPlace;
-use crate::cli::output::{human_bytes, human_count};
+use crate::output::{human_bytes, human_count};
 use hutong_core::dense::Block;
 use hutong_core::dense::gather::read_blocks;
 use hutong_core::dense::manifest::Flaw;

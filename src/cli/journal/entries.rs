@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::fields::{list, words};
 use super::inspect::topic_partition;
 use super::transactions::{markers_to_json, markers_to_text, records_to_json, records_to_text};
-use crate::cli::output::{human_bytes, table};
+use crate::output::{human_bytes, table};
 use hutong_core::coordinator::GroupRecord;
 use hutong_core::journal::format::{Entry, Run, RunKind};
 use hutong_core::metadata::{Catalog, Command, MoveChange};

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::cli::output::human_bytes;
+use crate::output::human_bytes;
 
 /// The items of an array. Null has none.
 pub fn list(value: &Value) -> &[Value] {

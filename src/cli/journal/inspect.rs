@@ -15,7 +15,7 @@ use super::settled::Settled;
 use super::stopped::{CheckpointFacts, GroupState, Stopped};
 use super::walk::{BadPlace, walk};
 use super::{entries, inspect_report};
-use crate::cli::output::print_as;
+use crate::output::print_as;
 use hutong_client::command_line::UsageError;
 use hutong_core::metadata::Catalog;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::entries;
 use super::fields::{bytes, list, number, words};
 use super::settled::missing_to_text;
-use crate::cli::output::{Column, columns, plural};
+use crate::output::{Column, columns, plural};
 
 /// The report of `hutong journal inspect` as text, with a section for each group.
 pub fn to_text(report: &Value) -> String {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::super::FoundBad;
 use super::against::{Against, Compared, SCOPE, check_kept, connect};
-use crate::cli::output::print_as;
+use crate::output::print_as;
 use hutong_client::login::Login;
 use hutong_core::shard::peers::wire::repair::JournalPlace;
 use hutong_node::net::journal_client::JournalClient;

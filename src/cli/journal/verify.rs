@@ -15,7 +15,7 @@ use super::settled::Settled;
 use super::stopped::Stopped;
 use super::walk::{BadPlace, walk};
 use super::watched::Watched;
-use crate::cli::output::{human_bytes, human_count, print_as};
+use crate::output::{human_bytes, human_count, print_as};
 use hutong_client::login::LoginArgs;
 use hutong_core::coordinator::GroupRecord;
 use hutong_core::journal::format::{Entry, Run, RunKind};

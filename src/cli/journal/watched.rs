@@ -1,7 +1,7 @@
 //! Reads the files of a stopped node, and shows on a terminal how much of them it has read.
 
 use super::stopped::Stopped;
-use crate::cli::progress::{ProgressLine, part_of};
+use crate::progress::{ProgressLine, part_of};
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_node::disk::segment_source::DirSource;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};

@@ -5,7 +5,7 @@ use clap::Args;
 use regex::RegexSet;
 use serde_json::{Value, json};
 
-use crate::cli::patterns::whole_names;
+use crate::patterns::whole_names;
 use hutong_client::mirror::survey::TopicTraits;
 
 /// The most bytes of encoded options that fit into a topic's setting `hutong.mirror.source`.

@@ -13,7 +13,7 @@ use super::differences::Effect::{Blocks, Note, Pending, Waits};
 use super::positions::{self, AllEnds};
 use super::retention;
 use super::wait::{Hopeless, behind, check_topic};
-use crate::cli::output::plural;
+use crate::output::plural;
 use hutong_client::access::AclsOff;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{code_of, is_denial};

@@ -4,7 +4,7 @@
 use anyhow::{Result, bail};
 
 use super::wait::Hopeless;
-use crate::cli::complain;
+use crate::complain;
 
 /// How many differences one error message lists at most.
 const NAMED: usize = 5;

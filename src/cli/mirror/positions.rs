@@ -9,7 +9,7 @@ use kafka_protocol::messages::TopicName;
 
 use super::differences::Differences;
 use super::differences::Effect::{Blocks, Note, Pending, Waits};
-use crate::cli::output::plural;
+use crate::output::plural;
 use hutong_client::cluster::PartitionName;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::expiry::{Queued, kept_from, waiting_for_queues};

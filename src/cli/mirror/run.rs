@@ -9,9 +9,9 @@ use clap::Args;
 
 use super::choice::MirrorScope;
 use super::metrics::Metrics;
-use crate::cli::complain;
-use crate::cli::output::{human_bytes, human_count, plural, print};
-use crate::cli::progress::ProgressLine;
+use crate::complain;
+use crate::output::{human_bytes, human_count, plural, print};
+use crate::progress::ProgressLine;
 use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::mirror::guard;

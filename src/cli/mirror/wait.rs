@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use clap::Args;
 
-use crate::cli::progress::ProgressLine;
+use crate::progress::ProgressLine;
 use hutong_client::mirror::prefix_check::{Obstacle, check_prefixes};
 use hutong_client::mirror::survey::{
     ClusterPair, CopyState, PairEnds, PartitionPair, SurveyedTopic,

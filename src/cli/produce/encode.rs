@@ -5,11 +5,11 @@ use clap::Args;
 use serde::de::IgnoredAny;
 
 use super::input::InputRecord;
-use crate::cli::registry::RegistryArgs;
-use crate::cli::schema::names::{EncodedParts, SubjectArg, is_no_subject};
-use crate::schemas::{Registry, Subjects, Version, Which};
+use crate::registry::RegistryArgs;
+use crate::schema::names::{EncodedParts, SubjectArg, is_no_subject};
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
+use hutong_client::registry::{Registry, Subjects, Version, Which};
 use hutong_protocol::model::text::decode;
 use hutong_schema::wire::RecordPart;
 use hutong_schema::{Format, Schema};

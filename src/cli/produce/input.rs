@@ -10,12 +10,12 @@ use serde::de::IgnoredAny;
 use super::ProduceArgs;
 use super::encode::Encoding;
 use super::split::{InputSplit, Pieces};
-use crate::cli::complain;
-use crate::cli::input_file::{is_stdin, name};
-use crate::cli::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
-use crate::cli::output::human_bytes;
-use crate::cli::progress::{ProgressLine, part_of};
-use crate::json::objects::Objects;
+use crate::complain;
+use crate::input_file::{is_stdin, name};
+use crate::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
+use crate::output::human_bytes;
+use crate::progress::{ProgressLine, part_of};
+use hutong_client::json::objects::Objects;
 
 /// A record with its place in the input.
 pub type InputRecord = hutong_client::produce::OutgoingRecord<InputPlace>;

@@ -5,7 +5,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use anyhow::Result;
 
 use super::input::InputRecord;
-use crate::cli::limits::CONSOLE_QUEUE_BYTES_MAX;
+use crate::limits::CONSOLE_QUEUE_BYTES_MAX;
 
 /// Records that are read and not yet sent. Unlike a channel, it is bounded by their bytes.
 #[derive(Default)]

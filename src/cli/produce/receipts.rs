@@ -2,8 +2,8 @@
 
 use super::ProduceArgs;
 use super::input::InputPlace;
-use crate::cli::complain;
-use crate::cli::output::{StdoutClosed, print};
+use crate::complain;
+use crate::output::{StdoutClosed, print};
 use hutong_client::produce::Receipts;
 
 /// Receives the producer's acknowledgements, and prints the records' offsets for `--print-offsets`.

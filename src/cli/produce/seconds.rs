@@ -2,8 +2,8 @@
 
 use super::ProduceArgs;
 use super::input::InputRecord;
-use crate::cli::complain;
-use crate::cli::moment::looks_like_seconds;
+use crate::complain;
+use hutong_client::moment::looks_like_seconds;
 
 /// Warns of the first of these records whose timestamp looks like seconds. Returns whether there is
 /// one.

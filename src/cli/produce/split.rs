@@ -6,9 +6,9 @@ use anyhow::{Result, ensure};
 
 use super::input::InputRecord;
 use super::utf16;
-use crate::cli::output::human_bytes;
-use crate::json;
-use crate::json::objects::Objects;
+use crate::output::human_bytes;
+use hutong_client::json;
+use hutong_client::json::objects::Objects;
 
 /// How much is read at once. A JSON object that lies in two such parts takes longer to read.
 const READ_BYTES: usize = 256 << 10;

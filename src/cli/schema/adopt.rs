@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::cli::output::print;
-use crate::cli::{complain, confirm};
+use crate::output::print;
+use crate::{complain, confirm};
 use hutong_client::cluster::Cluster;
 use hutong_client::records::leaders::PartitionLeaders;
 use hutong_client::settings::{Of, alter, own, validate};

@@ -12,10 +12,10 @@ use ureq::http::Method;
 use super::end_with_verdict;
 use super::file::FileArgs;
 use super::names::{self, SubjectArg, is_no_subject};
-use crate::cli::input_file;
-use crate::cli::output::print_as;
-use crate::cli::registry::Remote;
-use crate::schemas::{RegistryFailure, in_path};
+use crate::input_file;
+use crate::output::print_as;
+use crate::registry::Remote;
+use hutong_client::registry::{RegistryFailure, in_path};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]

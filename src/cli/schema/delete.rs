@@ -7,10 +7,10 @@ use ureq::http::Method;
 
 use super::list::live_numbers;
 use super::names::SubjectArg;
-use crate::cli::confirm;
-use crate::cli::output::{plural, print};
-use crate::cli::registry::Remote;
-use crate::schemas::{Which, in_path};
+use crate::confirm;
+use crate::output::{plural, print};
+use crate::registry::Remote;
+use hutong_client::registry::{Which, in_path};
 
 #[derive(Debug, Args)]
 #[command(

@@ -9,8 +9,8 @@ use super::end_with_verdict;
 use super::file::FileArgs;
 use super::names::{self, SubjectArg};
 use super::show::{print_text, references};
-use crate::cli::input_file;
-use crate::schemas::{Document, Registry, Version, Which, diff};
+use crate::input_file;
+use hutong_client::registry::{Document, Registry, Version, Which, diff};
 use hutong_protocol::model::text::printable;
 use hutong_schema::{Difference, Policy, Schema};
 

@@ -7,10 +7,10 @@ use clap::{Args, ValueEnum};
 use serde_json::Value;
 
 use super::names::{SubjectArg, is_no_subject};
-use crate::cli::input_file::{self, name};
-use crate::cli::output::human_bytes;
-use crate::schemas::{Document, Reference, Registry, Which};
+use crate::input_file::{self, name};
+use crate::output::human_bytes;
 use hutong_client::command_line::UsageError;
+use hutong_client::registry::{Document, Reference, Registry, Which};
 use hutong_protocol::model::text::decode;
 use hutong_schema::Format;
 use hutong_schema::limits::SCHEMA_BYTES_MAX;

@@ -5,9 +5,9 @@ use clap::Args;
 use serde_json::json;
 
 use super::names::{self, SubjectArg};
-use crate::cli::complain;
-use crate::cli::output::{print, print_json_array, table};
-use crate::schemas::{Registry, Version, Which};
+use crate::complain;
+use crate::output::{print, print_json_array, table};
+use hutong_client::registry::{Registry, Version, Which};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use anyhow::{Error, Result, anyhow};
 use clap::ValueEnum;
 
-use crate::schemas::{Registry, RegistryFailure, Version, Which};
+use hutong_client::registry::{Registry, RegistryFailure, Version, Which};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::words::nearest;
 use hutong_schema::wire::RecordPart;

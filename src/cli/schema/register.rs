@@ -10,10 +10,10 @@ use ureq::http::Method;
 
 use super::file::FileArgs;
 use super::names;
-use crate::cli::input_file;
-use crate::cli::output::print_as;
-use crate::cli::registry::Remote;
-use crate::schemas::in_path;
+use crate::input_file;
+use crate::output::print_as;
+use crate::registry::Remote;
+use hutong_client::registry::in_path;
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]

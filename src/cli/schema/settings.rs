@@ -11,10 +11,10 @@ use ureq::http::Method;
 
 use super::list::live_numbers;
 use super::names;
-use crate::cli::complain;
-use crate::cli::output::print_as;
-use crate::cli::registry::Remote;
-use crate::schemas::{Compatibility, in_path};
+use crate::complain;
+use crate::output::print_as;
+use crate::registry::Remote;
+use hutong_client::registry::{Compatibility, in_path};
 use hutong_protocol::model::text::printable;
 
 const LEVELS: [&str; 7] = [

@@ -8,10 +8,10 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::names::SubjectArg;
-use crate::cli::complain;
-use crate::cli::escapes::put_harmless;
-use crate::cli::output::{print, print_json};
-use crate::schemas::{Document, Reference, Registry, name_in_words};
+use crate::complain;
+use crate::escapes::put_harmless;
+use crate::output::{print, print_json};
+use hutong_client::registry::{Document, Reference, Registry, name_in_words};
 use hutong_schema::wire::SchemaName;
 
 #[derive(Debug, Args)]

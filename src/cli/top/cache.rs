@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::output::{Column, columns, human_age, human_bytes};
-use crate::cli::top::snapshot::Snapshot;
-use crate::cli::top::view::bytes_per_second;
+use crate::output::{Column, columns, human_age, human_bytes};
+use crate::top::snapshot::Snapshot;
+use crate::top::view::bytes_per_second;
 use hutong_node::metrics::families;
 use hutong_protocol::model::text::printable;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::cli::output::{human_count, table};
-use crate::cli::top::snapshot::Snapshot;
+use crate::output::{human_count, table};
+use crate::top::snapshot::Snapshot;
 use hutong_node::metrics::families;
 use hutong_protocol::model::text::printable;
 

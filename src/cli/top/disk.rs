@@ -3,9 +3,9 @@
 
 use serde::Serialize;
 
-use crate::cli::output::table;
-use crate::cli::top::snapshot::Snapshot;
-use crate::cli::top::view::{bytes_per_second, per_second};
+use crate::output::table;
+use crate::top::snapshot::Snapshot;
+use crate::top::view::{bytes_per_second, per_second};
 use hutong_node::metrics::families::{self, Family};
 use hutong_protocol::model::text::printable;
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::{Serialize, Serializer};
 
-use crate::cli::top::cache::CacheRates;
-use crate::cli::top::consumers::ConsumerRates;
-use crate::cli::top::disk::DiskRates;
-use crate::cli::top::snapshot::Snapshot;
-use crate::cli::top::transactions::TransactionRates;
+use crate::top::cache::CacheRates;
+use crate::top::consumers::ConsumerRates;
+use crate::top::disk::DiskRates;
+use crate::top::snapshot::Snapshot;
+use crate::top::transactions::TransactionRates;
 use hutong_node::metrics::families::{self, Family};
 
 /// The stages of a produce request, in the order in which it passes them.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::output::{human_age, human_count, table};
-use crate::cli::top::snapshot::Snapshot;
-use crate::cli::top::view::per_second;
+use crate::output::{human_age, human_count, table};
+use crate::top::snapshot::Snapshot;
+use crate::top::view::per_second;
 use hutong_node::metrics::families::{self, Family};
 
 /// The transactions of a node in a report of `hutong top`. The fields whose names end in `_rate`

@@ -5,11 +5,11 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde_json::{Map, Value, json};
 
-use crate::cli::output::{
+use crate::output::{
     Column, columns, human_age, human_bytes, human_count, human_duration, or_dash, table,
 };
-use crate::cli::top::consumers;
-use crate::cli::top::rates::{ErrorRate, Gauge, Gauges, GroupRates, Rates, ShardRates};
+use crate::top::consumers;
+use crate::top::rates::{ErrorRate, Gauge, Gauges, GroupRates, Rates, ShardRates};
 use hutong_protocol::model::text::printable;
 
 /// The percentiles that are shown, and their headings.
@@ -220,7 +220,7 @@ fn shard_json(shard: &ShardRates) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::top::snapshot::Snapshot;
+    use crate::top::snapshot::Snapshot;
     use hutong_node::metrics::json::encode;
 
     fn snapshot(requests: u64, times: &[(u64, u64)], started: f64) -> Snapshot {

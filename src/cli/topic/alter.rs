@@ -3,10 +3,10 @@
 use anyhow::Context;
 use clap::Args;
 
-use crate::cli::complain;
-use crate::cli::confirm::accept_losses;
-use crate::cli::output::{plural, print};
-use crate::cli::settings::{Setting, changes, in_effect, warn_of_idle, with_old_values};
+use crate::complain;
+use crate::confirm::accept_losses;
+use crate::output::{plural, print};
+use crate::settings::{Setting, changes, in_effect, warn_of_idle, with_old_values};
 use hutong_client::cluster::Cluster;
 use hutong_client::losses::losses;
 use hutong_client::settings::{Of, without_effect};

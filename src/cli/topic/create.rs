@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 
-use crate::cli::output::{plural, print};
-use crate::cli::settings::{Setting, warn_of_idle};
+use crate::output::{plural, print};
+use crate::settings::{Setting, warn_of_idle};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::code_of;
 use hutong_client::settings::{Of, describe, value_of};

@@ -3,8 +3,8 @@
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use crate::cli::complain;
-use crate::cli::output::print;
+use crate::complain;
+use crate::output::print;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::code_of;
 use hutong_client::topic::change::delete;

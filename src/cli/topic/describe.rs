@@ -10,10 +10,10 @@ use kafka_protocol::messages::metadata_response::{
 };
 use serde_json::{Value, json};
 
-use crate::cli::client_cmd::{ProducingClient, producers_to_json, producers_to_text};
-use crate::cli::complain;
-use crate::cli::output::{human_bytes, or_dash, plural, print, print_each, table};
-use crate::cli::settings;
+use crate::client::{ProducingClient, producers_to_json, producers_to_text};
+use crate::complain;
+use crate::output::{human_bytes, or_dash, plural, print, print_each, table};
+use crate::settings;
 use hutong_client::clients::{ClusterClients, Unlisted, clients};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{error_name, server_error};

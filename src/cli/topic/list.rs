@@ -6,8 +6,8 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::json;
 
 use super::describe::storage_locations;
-use crate::cli::complain;
-use crate::cli::output::{human_bytes, or_dash, print, print_json, table};
+use crate::complain;
+use crate::output::{human_bytes, or_dash, print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::topic::metadata::{more_replicas, name, replicas};
 use hutong_client::topic::sizes::Sizes;

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use clap::Args;
 
-use crate::cli::output::{human_bytes, or_dash, print_as, table};
+use crate::output::{human_bytes, or_dash, print_as, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::topic::moves::{self, Moves, numbers, to_json};
 use hutong_protocol::kafka::move_fields::Listing;

@@ -4,8 +4,8 @@ use anyhow::Result;
 use clap::Args;
 
 use super::trash::{TrashChoice, drop_namesakes, report};
-use crate::cli::confirm;
-use crate::cli::output::{plural, print};
+use crate::confirm;
+use crate::output::{plural, print};
 use hutong_client::cluster::Cluster;
 use hutong_client::topic::trash::purge;
 use hutong_protocol::model::text::printable;

@@ -7,8 +7,8 @@ use clap::Args;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 
-use crate::cli::moves::{MoveWatch, all_accepted};
-use crate::cli::output::{plural, print};
+use crate::moves::{MoveWatch, all_accepted};
+use crate::output::{plural, print};
 use hutong_client::cluster::{Cluster, topic};
 use hutong_client::records::leaders::{PartitionLeaders, TopicIds};
 use hutong_client::topic::moves::{self, PartitionPlace};

@@ -8,9 +8,9 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::json;
 
-use crate::cli::moment::Moment;
-use crate::cli::output::{human_age, human_bytes, human_count, or_dash, print, print_json, table};
+use crate::output::{human_age, human_bytes, human_count, or_dash, print, print_json, table};
 use hutong_client::cluster::Cluster;
+use hutong_client::moment::Moment;
 use hutong_client::records::now_ms;
 use hutong_client::topic::trash::{brokers, deleted, measure, parse_id, shown_id};
 use hutong_protocol::kafka::trash_fields::DeletedTopic;

@@ -8,10 +8,10 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::json;
 
-use crate::cli::complain;
-use crate::cli::output::{human_count, print_as, table};
-use crate::cli::position::Position;
+use crate::complain;
+use crate::output::{human_count, print_as, table};
 use hutong_client::cluster::Cluster;
+use hutong_client::position::Position;
 use hutong_client::records::leaders::PartitionLeaders;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_client::settings::value_of;

@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use clap::Args;
 
 use super::trash::{TrashChoice, drop_namesakes, report};
-use crate::cli::complain;
-use crate::cli::output::{plural, print};
+use crate::complain;
+use crate::output::{plural, print};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_client::topic::trash::{

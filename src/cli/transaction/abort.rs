@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
-use crate::cli::output::print;
+use crate::output::print;
 use hutong_client::cluster::Cluster;
 use hutong_client::transaction::abort::{by_id, by_place};
 use hutong_protocol::model::text::printable;

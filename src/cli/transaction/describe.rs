@@ -10,8 +10,8 @@ use kafka_protocol::messages::ListTransactionsRequest;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use serde_json::{Value, json};
 
-use crate::cli::complain;
-use crate::cli::output::{human_age, or_dash, print, print_each, print_json, table};
+use crate::complain;
+use crate::output::{human_age, or_dash, print, print_each, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::group::coordinator::Subject;
 use hutong_client::transaction::ids;

@@ -7,8 +7,8 @@ use clap::Args;
 use kafka_protocol::messages::ListTransactionsRequest;
 use serde_json::json;
 
-use crate::cli::group::list::one_of;
-use crate::cli::output::{human_age, or_dash, print, print_json, table};
+use crate::group::list::one_of;
+use crate::output::{human_age, or_dash, print, print_json, table};
 use hutong_client::cluster::{Cluster, text};
 use hutong_client::transaction::ids::{self, ListedTransaction, OPEN_STATES};
 use hutong_protocol::model::text::printable;

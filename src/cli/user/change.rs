@@ -8,9 +8,9 @@ use clap::Args;
 
 use super::credentials;
 use super::name;
-use crate::cli::access_settings::AccessSettings;
-use crate::cli::acl::count_of;
-use crate::cli::output::{plural, print};
+use crate::access_settings::AccessSettings;
+use crate::acl::count_of;
+use crate::output::{plural, print};
 use hutong_client::access::Mechanisms;
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;

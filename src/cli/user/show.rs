@@ -5,8 +5,8 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::name;
-use crate::cli::access_settings::AccessSettings;
-use crate::cli::output::{print, print_json, table};
+use crate::access_settings::AccessSettings;
+use crate::output::{print, print_json, table};
 use hutong_client::access::{self, Mechanisms};
 use hutong_client::cluster::Cluster;
 use hutong_protocol::model::text::printable;

@@ -7,7 +7,8 @@ pub fn with_examples_last(command: Command) -> Command {
     let command = command.mut_subcommands(with_examples_last);
     let about = command.get_long_about().map(ToString::to_string).unwrap_or_default();
     let Some(at) = about.find("\n\nExample") else { return command };
-    let (about, examples) = (about[..at].to_owned(), about[at..].trim_start().to_owned());
+    let examples = about[at..].trim_start().to_owned();
+    let about = about[..at].to_owned();
     let last = command.get_after_long_help().map(|last| format!("\n\n{last}")).unwrap_or_default();
     command.long_about(about).after_long_help(format!("{examples}{last}")).after_help(examples)
 }

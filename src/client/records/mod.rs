@@ -27,6 +27,9 @@ pub use hutong_protocol::kafka::unpack::Record;
 use hutong_protocol::kafka::unpack::{UnpackError, Unpacked};
 use hutong_protocol::model::time::Wallclock;
 
+/// How many bytes a consumer decompresses at a time. It can't read a batch that holds more.
+pub const FETCH_DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
+
 /// The last version of Fetch that names topics. Later ones take their ids.
 pub(crate) const FETCH_BY_NAME: i16 = 12;
 

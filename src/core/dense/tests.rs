@@ -285,7 +285,8 @@ proptest! {
     fn the_newest_file_is_live_for_each_offset(
         ranges in vec((0..30usize, 1..12usize), 1..12),
     ) {
-        let (mut node, mut model) = (ModelNode::default(), BTreeMap::new());
+        let mut node = ModelNode::default();
+        let mut model = BTreeMap::new();
         for (file, (first, count)) in (1..).zip(ranges) {
             let offsets = first..first + count;
             model.extend(offsets.clone().map(|offset| (offset, file)));
@@ -308,7 +309,8 @@ proptest! {
     ) {
         let files = (1..).zip(ranges).map(|(id, (at, count))| compacted_file(id, at..at + count));
         let mut files: Vec<Directory> = files.collect();
-        let (job, reports_at) = (job.index(files.len()), reports_at.index(files.len()));
+        let job = job.index(files.len());
+        let reports_at = reports_at.index(files.len());
         files[job].cleaned.clear();
         let at_start = manifest_of(&files);
         let job = files.remove(job);
@@ -327,7 +329,9 @@ proptest! {
         steps in vec((0..3i64, 0..12u8, prop::option::weighted(0.3, any::<bool>())), 1..40),
     ) {
         let steps = [steps, (0..3).map(|producer| (producer, 0, Some(true))).collect()].concat();
-        let (mut node, mut open, mut latest) = (ModelNode::default(), vec![vec![]; 3], BTreeMap::new());
+        let mut node = ModelNode::default();
+        let mut open = vec![vec![]; 3];
+        let mut latest = BTreeMap::new();
         let mut batches = Vec::new();
         for (at, &(producer_id, key, commit)) in steps.iter().enumerate() {
             batches.extend(transactional(at, producer_id, key, commit));
@@ -365,12 +369,14 @@ proptest! {
         more_output_files in 0..6u32,
         crashes in vec(prop::option::of(1..4usize), 0..6),
     ) {
-        let (mut node, mut end) = (ModelNode { more_output_files, ..ModelNode::default() }, 0);
+        let mut node = ModelNode { more_output_files, ..ModelNode::default() };
+        let mut end = 0;
         for records in &batches {
             node.store(end..end + records.len(), batch(end, records));
             end += records.len();
         }
-        let (until, mut reached) = (Offset(end as i64), Offset(0));
+        let until = Offset(end as i64);
+        let mut reached = Offset(0);
         for reports_max in crashes {
             node.reports_max = reports_max;
             reached = node.compact(until);

@@ -142,10 +142,11 @@ impl RetentionRules {
     }
 
     pub fn decode(reader: &mut Reader<'_>) -> Result<RetentionRules, DecodeError> {
-        let mut limit = || -> Result<Limit, DecodeError> {
+        let mut read_limit = || -> Result<Limit, DecodeError> {
             Ok(Limit { ms: reader.option(Reader::i64)?, bytes: reader.option(Reader::u64)? })
         };
-        let (limit, packed) = (limit()?, limit()?);
+        let limit = read_limit()?;
+        let packed = read_limit()?;
         let waiting = match reader.u8()? {
             0 => QueueProtection::None,
             1 => QueueProtection::Age,

@@ -130,7 +130,8 @@ proptest! {
 
     #[test]
     fn claims_hold_just_their_spans(spans in prop::collection::vec((0..40u32, 0..8u32), 0..9)) {
-        let (mut held, mut model) = (Held::default(), BTreeSet::new());
+        let mut held = Held::default();
+        let mut model = BTreeSet::new();
         for (first, more) in spans {
             held.add(GROUP, Span { last: first + more, ..name(first).span() });
             model.extend((first..=first + more).map(name));

@@ -154,7 +154,8 @@ impl PriorityLevel {
             );
         }
         for tally in self.tallies.unseen.values().filter(|tally| tally.end > self.next) {
-            let (tally, left) = (tally.at(now), size(&(self.next..tally.end)));
+            let left = size(&(self.next..tally.end));
+            let tally = tally.at(now);
             let waiting = tally.waiting.min(left);
             sum.add(RecordTally { waiting, ready: tally.ready.min(left - waiting), ..tally });
         }

@@ -293,7 +293,8 @@ proptest! {
     fn ranges_hold_what_a_map_of_offsets_holds(
         changes in prop::collection::vec((0..600_i64, 0..7_i64, 0..3_u8), 1..600),
     ) {
-        let (mut ranges, mut model) = (Ranges::<u8>::default(), BTreeMap::<i64, u8>::new());
+        let mut ranges = Ranges::<u8>::default();
+        let mut model = BTreeMap::<i64, u8>::new();
         for (start, count, value) in changes {
             let offsets = start..start + count;
             let seen = Vec::from_iter(ranges.within(offsets.clone()));
@@ -327,7 +328,8 @@ proptest! {
             world.judge(0, 0);
         }
         prop_assert!(world.model.is_empty(), "{:?}", world.model);
-        let (queue, end) = (world.store.get(ID).unwrap(), world.end());
+        let queue = world.store.get(ID).unwrap();
+        let end = world.end();
         prop_assert_eq!((queue.start(), queue.lag(end)), (end, 0));
         prop_assert_eq!(world.store.places(), Footprint::default());
     }

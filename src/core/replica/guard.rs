@@ -316,7 +316,8 @@ mod tests {
             if campaigns || of == 1 {
                 member.campaign();
             }
-            let (mut votes, mut end) = (0, place(5).end());
+            let mut votes = 0;
+            let mut end = place(5).end();
             for (message, ticks) in events {
                 match message {
                     Some(message) if member.step(incoming(&message)).is_err() => return Ok(()),

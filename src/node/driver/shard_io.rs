@@ -31,7 +31,7 @@ use crate::os::disk_memory::release_idle_memory;
 use crate::os::executor::sleep;
 use crate::os::host;
 use crate::os::logging::WarningLimiter;
-use crate::schemas::ShardSchemas;
+use crate::registry::ShardSchemas;
 use hutong_core::shard::Shard;
 use hutong_protocol::limits::{HANDSHAKE_STEPS_MAX, MemorySizes};
 use hutong_protocol::model::ids::{ConnectionId, ShardId};

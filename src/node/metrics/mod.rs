@@ -21,7 +21,7 @@ use crate::disk::budget::DiskBudget;
 use crate::http::{Call, Jobs, Priority, Request, Response, Server, Site};
 use crate::mail::{Mailbox, ShardMail, ShardQuestion};
 use crate::net::wildcard;
-use crate::schemas::Schemas;
+use crate::registry::Schemas;
 use collect::Page;
 use hutong_protocol::limits::HTTP_JOBS_MAX;
 use lag::LastSeen;

@@ -2,7 +2,7 @@
 
 use super::collect::Page;
 use super::families;
-use crate::schemas::Schemas;
+use crate::registry::Schemas;
 
 pub(super) fn of_node(page: &mut Page, schemas: &Schemas) {
     if schemas.is_following() {

@@ -45,7 +45,7 @@ use crate::os::clock::Clock;
 use crate::os::executor::{RUNTIME, choose_io, spawn_local, start_executor};
 use crate::os::systemd::tell_started;
 use crate::os::{channel, host, logging, program};
-use crate::schemas::{Schemas, ShardSchemas};
+use crate::registry::{Schemas, ShardSchemas};
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_core::shard::boundary::access::AccessConfig;

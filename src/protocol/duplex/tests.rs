@@ -108,7 +108,8 @@ proptest! {
     ) {
         let stream = bytes_of(&said);
         let mut heard = Vec::new();
-        let (mut kept, mut at) = (Vec::new(), 0);
+        let mut kept = Vec::new();
+        let mut at = 0;
         for step in splits.iter().cycle() {
             let end = stream.len().min(at + step);
             kept.extend_from_slice(&stream[at..end]);

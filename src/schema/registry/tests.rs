@@ -529,7 +529,8 @@ proptest! {
     fn compaction_changes_nothing_and_no_id_names_two_schemas(
         steps in prop::collection::vec((0..8, 0..2_usize, 1..5), 1..80),
     ) {
-        let (mut log, mut named) = (Log::default(), BTreeMap::new());
+        let mut log = Log::default();
+        let mut named = BTreeMap::new();
         log.configure("", json!({ "compatibility": "NONE" }));
         for (step, subject, number) in steps {
             let subject = ["a", "b"][subject];

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::FetchRequest;
 
 use crate::cluster::settled::{bring_back, restart_keeping};
-use hutong_core::dense::{DenseJob, JobSlot};
+use hutong_core::dense::JobSlot;
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -335,7 +335,8 @@ fn a_member_that_was_away_gets_the_records_of_kept_segments() {
 #[test]
 fn a_snapshot_waits_for_the_job_that_keeps_a_segment_of_the_old_journal() {
     let mut cluster = cluster(3);
-    let keeps = |it: &Output| matches!(it, Output::RunJob(job) if DenseJob::job_slot(job) == JobSlot::Settle);
+    let keeps =
+        |it: &Output| matches!(it, Output::RunJob(job) if job.job_slot() == JobSlot::Settle);
     cluster.hang(2, keeps);
     let count = fill(&mut cluster, 3, |_, _| ());
     cluster.pause(2, true);

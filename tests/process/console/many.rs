@@ -15,8 +15,8 @@ const SENT: &str = "hutong_sent_bytes_total";
 #[test]
 fn many_topics_take_few_requests_and_bytes() {
     let broker = Broker::small(1, &METRICS);
-    let (at, names) =
-        (&broker.address(), Vec::from_iter((0..TOPICS).map(|at| format!("t{at:04}"))));
+    let at = &broker.address();
+    let names = Vec::from_iter((0..TOPICS).map(|at| format!("t{at:04}")));
     for some in names[1..].chunks(100) {
         let topics = some.iter().flat_map(|name| create_topic(name, 1, &[]).topics).collect();
         let request = CreateTopicsRequest::default().with_timeout_ms(60_000).with_topics(topics);

@@ -185,7 +185,7 @@ fn the_page_has_tls_with_the_certificate_of_the_listener() {
     let mut answer = String::new();
     stream.send(b"GET /style.css HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
     stream.read_to_string(&mut answer).unwrap();
-    assert!(answer.ends_with(include_str!("../../../src/page/web/style.css")), "{answer}");
+    assert!(answer.ends_with(include_str!("../../../src/http/ui/web/style.css")), "{answer}");
 }
 
 #[test]

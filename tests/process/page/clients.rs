@@ -149,7 +149,7 @@ fn no_route_and_no_command_names_a_topic_that_the_user_may_not_describe() {
     assert_eq!(column(&bob.get("group?group=g")["rows"], "topic"), json!(["open"]));
     assert!(admin.get("clients").to_string().contains("salaries"));
 
-    let routes = include_str!("../../../src/page/api/mod.rs").split("\"/api/").skip(1);
+    let routes = include_str!("../../../src/http/ui/api/mod.rs").split("\"/api/").skip(1);
     let routes = Vec::from_iter(routes.filter_map(|rest| Some(rest.split_once("\" =>")?.0)));
     assert!(routes.contains(&"lagging"), "{routes:?}");
     for route in routes {

@@ -10,8 +10,9 @@ use crate::broker::Broker;
 use crate::scrape::exchange;
 use crate::waiting::{PATIENCE, wait_for};
 
-pub static OPENAPI: LazyLock<Value> =
-    LazyLock::new(|| serde_json::from_str(include_str!("../../../src/rest/openapi.json")).unwrap());
+pub static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
+    serde_json::from_str(include_str!("../../../src/http/records/openapi.json")).unwrap()
+});
 
 /// The flags with which a broker serves records over HTTP.
 pub fn with_http(flags: &str) -> Vec<&str> {

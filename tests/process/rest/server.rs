@@ -11,7 +11,7 @@ use crate::broker::Broker;
 use crate::network::Network;
 use crate::scrape::{exchange, get, metrics_address};
 use crate::waiting::PATIENCE;
-use hutong::rest::limits::{REST_BODY_BYTES_MAX, REST_READ_BYTES_MAX, REST_RECORDS_MAX};
+use hutong_http::records::limits::{REST_BODY_BYTES_MAX, REST_READ_BYTES_MAX, REST_RECORDS_MAX};
 
 const POST: &str = "POST /topics/t/records";
 

@@ -12,7 +12,7 @@ use crate::console::run;
 use crate::scrape::exchange;
 use crate::tls::assert_no_start;
 use crate::waiting::{PATIENCE, wait_until};
-use hutong::registry::limits::REGISTRY_BODY_BYTES_MAX;
+use hutong_http::registry::limits::REGISTRY_BODY_BYTES_MAX;
 
 fn start() -> (Broker, Caller) {
     let broker = Broker::small(2, &with_registry(""));

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::apply::file::DeclaredSettings;
+use crate::apply::file::DeclaredSettings;
 use hutong_core::metadata::first_settings::decides_deletions;
 use hutong_core::metadata::{Compaction, TopicConfig};
 

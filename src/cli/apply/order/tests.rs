@@ -6,7 +6,7 @@ use proptest::sample::select;
 
 use super::rights::{self, Rights, RightsChange};
 use super::settings::{self, AllSettings};
-use crate::cli::apply::file::DeclaredSettings;
+use crate::apply::file::DeclaredSettings;
 use hutong_core::metadata::{
     BrokerConfig, ConfigChange, ForAllTopics, TopicConfig, default_of_all,
 };

@@ -10,7 +10,7 @@ use anyhow::{Error, anyhow};
 use super::breaker::Breaker;
 use super::lease::Lease;
 use super::policy::Policy;
-use crate::cli::consume::ConsumeArgs;
+use crate::consume::ConsumeArgs;
 use hutong_client::cluster::Dialer;
 use hutong_client::queue::session::{Acknowledgement, Acquired};
 use hutong_client::records::retry::{TICK, is_final};

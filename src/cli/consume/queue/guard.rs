@@ -34,7 +34,7 @@ impl Guard {
         let mut command = Command::new("/proc/self/exe");
         command.arg0(NAME).process_group(0);
         command.env_remove(PASSWORD_VARIABLE).env_remove("HUTONG_PASSWORD");
-        command.env_remove(crate::cli::registry::PASSWORD_VARIABLE);
+        command.env_remove(crate::registry::PASSWORD_VARIABLE);
         command.stdin(messages).stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().context("can't start the guard of --exec, which needs /proc")?;
         Ok(Guard(Arc::new(pipe)))

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Error, Result};
 
 use super::board::{Board, BoardState, Broker, HeldJob};
-use crate::cli::limits::CONSOLE_FETCH_BYTES;
+use crate::limits::CONSOLE_FETCH_BYTES;
 use hutong_client::cluster::Dialer;
 use hutong_client::queue::session::{Acknowledgement, ShareSession};
 use hutong_client::records::retry::{TICK, is_final};

@@ -9,12 +9,12 @@ use std::time::Instant;
 use anyhow::Result;
 
 use super::board::{Board, RunnableJob};
-use crate::cli::consume::decode::Undecoded;
-use crate::cli::consume::pipe::{Pipe, Piped, READER_GRACE, pause_since};
-use crate::cli::consume::printer::RecordPrinter;
-use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
-use crate::cli::output::StdoutClosed;
+use crate::consume::decode::Undecoded;
+use crate::consume::pipe::{Pipe, Piped, READER_GRACE, pause_since};
+use crate::consume::printer::RecordPrinter;
+use crate::output::StdoutClosed;
 use hutong_client::queue::session::Acknowledgement;
+use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
 use hutong_protocol::kafka::share::Verdict;
 
 /// A job whose records were written to the pipe.
@@ -80,7 +80,7 @@ impl<'a> Printing<'a> {
         printer: &mut RecordPrinter,
     ) -> Result<Vec<Acknowledgement>> {
         let mut has_given_up = self.pipe.is_some() && self.gives_up();
-        let verdicts = records.judge(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record, _| {
+        let verdicts = records.judge(&mut { FETCH_DECOMPRESSED_BYTES_MAX }, |record, _| {
             if has_given_up || printer.has_enough() || lease.is_lost() {
                 return Ok(Verdict::Release);
             }
@@ -124,7 +124,7 @@ impl PipedJob {
         let count = self.records.partition_point(|record| record.end <= read);
         let last_read = self.records[..count].last().map(|record| record.offset);
         let verdicts = self.verdicts.filter(|_| count == self.records.len()).or_else(|| {
-            let judged = records.judge(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record, _| {
+            let judged = records.judge(&mut { FETCH_DECOMPRESSED_BYTES_MAX }, |record, _| {
                 let is_read = Some(record.offset) <= last_read;
                 Ok(if is_read { Verdict::Accept } else { Verdict::Release })
             });

@@ -15,10 +15,10 @@ use super::lease::{LOST, Lease};
 use super::post::url::Url;
 use super::post::{Post, request};
 use super::task::{Ending, JobOutcome, Task};
-use crate::cli::complain;
-use crate::cli::consume::ConsumeArgs;
-use crate::cli::consume::printer::RecordPrinter;
-use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
+use crate::complain;
+use crate::consume::ConsumeArgs;
+use crate::consume::printer::RecordPrinter;
+use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
 use hutong_client::records::Record;
 use hutong_protocol::kafka::share::Verdict;
 
@@ -101,7 +101,7 @@ impl<'a> Runner<'a> {
         let left = printer.records_left();
         let mut found = None;
         let verdicts =
-            records.judge(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record, delivery| {
+            records.judge(&mut { FETCH_DECOMPRESSED_BYTES_MAX }, |record, delivery| {
                 if printer.has_enough() || lease.is_lost() {
                     return Ok(Verdict::Release);
                 }

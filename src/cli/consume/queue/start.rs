@@ -3,12 +3,12 @@
 use anyhow::{Result, ensure};
 
 use super::policy::level;
-use crate::cli::complain;
-use crate::cli::consume::ConsumeArgs;
-use crate::cli::position::Position;
+use crate::complain;
+use crate::consume::ConsumeArgs;
 use hutong_client::cluster::{Cluster, topic};
 use hutong_client::connection::code_of;
 use hutong_client::group::settings::settings;
+use hutong_client::position::Position;
 use hutong_client::queue::describe::{offer_starts, queues};
 use hutong_client::records::leaders::PartitionLeaders;
 use hutong_client::records::retry::RetryTimeout;

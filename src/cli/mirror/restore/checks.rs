@@ -6,8 +6,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::super::positions::{AllEnds, bounds};
 use super::RestoreArgs;
-use crate::cli::complain;
-use crate::cli::output::human_count;
+use crate::complain;
+use crate::output::human_count;
 use hutong_client::access::are_acls_on;
 use hutong_client::cluster::Cluster;
 use hutong_client::mirror::expiry::{Queued, holds_retention, kept_from};

@@ -19,12 +19,12 @@ use regex::RegexSet;
 
 use super::choice::{is_in, names_or_patterns};
 use super::wait::WaitArgs;
-use crate::cli::UsageError;
-use crate::cli::output::{human_bytes, human_plural, plural, print};
-use crate::cli::progress::ProgressLine;
-use crate::cli::settings::Setting;
-use crate::cli::stored::{StoredArgs, ago, identity, named};
+use crate::output::{human_bytes, human_plural, plural, print};
+use crate::progress::ProgressLine;
+use crate::settings::Setting;
+use crate::stored::{StoredArgs, ago, identity, named};
 use hutong_client::cluster::ConnectArgs;
+use hutong_client::command_line::UsageError;
 use hutong_client::mirror::survey::{ClusterPair, Descent, check_target, descents};
 use hutong_node::backup::extract::{Chosen, Extract};
 use hutong_node::backup::stored::{BackupKind, StoredBackup};

@@ -4,8 +4,8 @@ use anyhow::{Result, bail};
 use serde_json::json;
 
 use super::{BACKUP, RestoreArgs};
-use crate::cli::output::{human_count, human_plural, print_as, table};
-use crate::cli::stored::{ago, described, named};
+use crate::output::{human_count, human_plural, print_as, table};
+use crate::stored::{ago, described, named};
 use hutong_node::backup::extract::Chosen;
 use hutong_node::backup::stored::StoredBackup;
 use hutong_node::backup::topics::StoredTopic;

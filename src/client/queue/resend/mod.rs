@@ -19,6 +19,7 @@ use super::leaders::Led;
 use crate::cluster::{Cluster, PartitionName, topic};
 use crate::connection::{check, code_of};
 use crate::produce::{OutgoingRecord, Receipts, SendOptions, Sender};
+use crate::records::FETCH_DECOMPRESSED_BYTES_MAX;
 use crate::records::leaders::PartitionLeaders;
 use crate::records::retry::RetryTimeout;
 use crate::records::{FetchOptions, Fetched, Record, fetch};
@@ -38,8 +39,6 @@ mod replaced;
 const FETCH_BYTES: i32 = 2 << 20;
 /// How many bytes of letters are fetched at a time if a run has a time limit.
 const HURRIED_FETCH_BYTES: i32 = 256 << 10;
-/// How many bytes are decompressed at a time. A batch that holds more can't be read.
-const DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
 /// How many bytes of jobs are collected before they are sent.
 const SEND_BYTES: usize = 4 << 20;
 
@@ -283,7 +282,7 @@ impl<'a> Resender<'a> {
         let fetched = self.fetch(letters, *partition, offsets.start, bytes)?;
         check(fetched.code.0, None)?;
         let mut found = Vec::new();
-        let after = fetched.read(&mut { DECOMPRESSED_BYTES_MAX }, |letter| {
+        let after = fetched.read(&mut { FETCH_DECOMPRESSED_BYTES_MAX }, |letter| {
             if letter.offset < offsets.end
                 && (self.is_forced || !progress.is_sent(letter.offset))
                 && let Some(origin) = origin_of(letter, *partition, self.group)
@@ -421,7 +420,7 @@ impl<'a> Resender<'a> {
         let which = Quiet.describe(origin);
         let fetched = self.fetch(&origin.topic, origin.partition, origin.offset, 1)?;
         let mut found = None;
-        fetched.read(&mut { DECOMPRESSED_BYTES_MAX }, |record| {
+        fetched.read(&mut { FETCH_DECOMPRESSED_BYTES_MAX }, |record| {
             if record.offset == origin.offset {
                 found = Some((entry_of(record, origin.clone()), record.timestamp));
             }

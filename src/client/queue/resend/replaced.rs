@@ -7,9 +7,10 @@ use std::ops::ControlFlow;
 
 use anyhow::{Result, ensure};
 
-use super::{DECOMPRESSED_BYTES_MAX, FETCH_BYTES, LetterOrigin, Resender};
+use super::{FETCH_BYTES, LetterOrigin, Resender};
 use crate::connection::check;
 use crate::produce::OutgoingRecord;
+use crate::records::FETCH_DECOMPRESSED_BYTES_MAX;
 use crate::settings::{Of, describe, value_of};
 use crate::topic::offsets::{EARLIEST, LATEST};
 
@@ -77,7 +78,7 @@ impl Resender<'_> {
             let fetched = self.fetch(topic, partition, next, FETCH_BYTES)?;
             check(fetched.code.0, None)?;
             let hasher = &self.current.hasher;
-            next = fetched.read(&mut { DECOMPRESSED_BYTES_MAX }, |record| {
+            next = fetched.read(&mut { FETCH_DECOMPRESSED_BYTES_MAX }, |record| {
                 values.insert(hasher.hash_one(record.key), hasher.hash_one(record.value));
                 ControlFlow::Continue(())
             })?;

@@ -64,13 +64,15 @@ proptest! {
     fn the_last_offset_that_was_sent_and_committed_counts(
         steps in prop::collection::vec((0..8, 0..2usize, 0..2u32, 0..3i64), 0..40),
     ) {
-        let (mut store, mut history) = (GroupStore::default(), History::new());
+        let mut store = GroupStore::default();
+        let mut history = History::new();
         for (offset, (what, id, key, producer)) in (0..).zip(steps) {
             let group = GROUPS[id].to_owned();
             let sent = history.entry((GROUPS[id], key)).or_default();
             match what {
                 0 => {
-                    store.apply(GroupRecord::OffsetsCommitted { group, offsets: offsets(key, offset) });
+                    let offsets = offsets(key, offset);
+                    store.apply(GroupRecord::OffsetsCommitted { group, offsets });
                     sent.push(Sent { producer: None, offset: Some(offset) });
                 }
                 1 => {
@@ -132,8 +134,10 @@ proptest! {
     fn a_draft_has_the_store_as_it_was_whatever_changes_between_its_steps(
         changes in prop::collection::vec((0..6, 0..12, 0..3u32), 60),
     ) {
-        let (mut store, mut draft) = (GroupStore::default(), None);
-        let (mut wanted, mut out) = (Vec::new(), Vec::new());
+        let mut store = GroupStore::default();
+        let mut draft = None;
+        let mut wanted = Vec::new();
+        let mut out = Vec::new();
         for (at, (kind, group, key)) in changes.into_iter().enumerate() {
             if at == 25 {
                 wanted = encoded(&store);

@@ -227,7 +227,8 @@ mod tests {
             }
             let once = layout.balanced(|_| true, Loads::NONE).unwrap();
             prop_assert_eq!(&once.balanced(|_| true, Loads::NONE).unwrap().groups, &once.groups);
-            let (racks, counts) = (once.stopped_by_rack(), by_node(&held(&once)));
+            let racks = once.stopped_by_rack();
+            let counts = by_node(&held(&once));
             for (rack, stopped) in &racks {
                 prop_assert!(racks.len() < 3 || stopped.iter().all(|group| group.0 == 0));
                 let nodes = once.staying().zip(&counts);

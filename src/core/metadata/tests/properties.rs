@@ -118,7 +118,8 @@ proptest! {
     #[test]
     fn keys_and_producer_ids_are_never_given_again(commands in vec(command(), 0..60)) {
         let mut catalog = Catalog::new(3, &[NodeId(0)], FeatureLevel::FIRST);
-        let (mut given, mut producers) = (BTreeSet::new(), 0);
+        let mut given = BTreeSet::new();
+        let mut producers = 0;
         for command in &commands {
             match apply(&mut catalog, command) {
                 Ok(

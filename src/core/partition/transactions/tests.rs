@@ -134,14 +134,18 @@ proptest! {
     fn transactions_are_those_of_a_plain_model(
         steps in prop::collection::vec((step(), 0..=100i64, 0..2000i64), 0..3000),
     ) {
-        let (mut model, mut partition) = (TransactionsModel::default(), empty());
-        let (mut other_model, mut never_restarted) = (TransactionsModel::default(), empty());
+        let mut model = TransactionsModel::default();
+        let mut partition = empty();
+        let mut other_model = TransactionsModel::default();
+        let mut never_restarted = empty();
         for (step, percent, length) in steps {
             model.take(step, &mut partition);
             let from = part_way(&partition, percent);
             model.check(&partition, from, Offset(from.0 + length));
             match step {
-                ProducerAction::Restart => assert_eq!(encoded(&partition), encoded(&never_restarted)),
+                ProducerAction::Restart => {
+                    assert_eq!(encoded(&partition), encoded(&never_restarted));
+                }
                 _ => other_model.take(step, &mut never_restarted),
             }
         }

@@ -261,7 +261,7 @@ impl Backup<'_> {
     fn each(
         &mut self,
         points: &BTreeMap<RaftGroupId, GroupPoint>,
-        step: impl Fn(&mut GroupCopy, GroupPoint, &TargetDirectory, &mut CopyPace<'_>) -> Result<()>,
+        step: impl Fn(&mut GroupCopy, GroupPoint, &TargetDirectory, &mut CopyPace) -> Result<()>,
     ) -> Result<()> {
         for (group, copy) in self.copies.iter_mut().filter(|(group, _)| points.contains_key(group))
         {

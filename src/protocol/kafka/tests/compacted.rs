@@ -140,7 +140,8 @@ proptest! {
         if append_time {
             set_append_time(&mut plain, APPENDED_AT);
         }
-        let (mut records, mut batch) = (decode(&plain), in_form(&plain, form));
+        let mut records = decode(&plain);
+        let mut batch = in_form(&plain, form);
         for round in rounds {
             let stays = |offset: i64| round[(offset - BASE_OFFSET) as usize];
             let mut expected = records.iter().chain(&records).map(keyed);

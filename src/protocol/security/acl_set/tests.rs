@@ -35,7 +35,8 @@ proptest! {
         changes in prop::collection::vec((acls(), prop::bool::weighted(0.3)), 0..60),
         names in prop::collection::vec("[abä]{0,4}", 10),
     ) {
-        let (mut set, mut list) = (AclSet::default(), BTreeSet::new());
+        let mut set = AclSet::default();
+        let mut list = BTreeSet::new();
         for (acl, _) in &changes {
             set.insert(acl);
             list.insert(acl);
@@ -46,7 +47,9 @@ proptest! {
         }
         prop_assert!(set.of(None).eq(list.iter().copied()));
         prop_assert_eq!(set.len(), list.len());
-        let (principal, host, kind) = ("User:a", HOST, ResourceKind::Topic);
+        let principal = "User:a";
+        let host = HOST;
+        let kind = ResourceKind::Topic;
         let decide = |operation, name: &str| {
             explain(list.iter().copied(), AccessQuestion { principal, host, operation, kind, name })
         };

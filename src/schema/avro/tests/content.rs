@@ -244,7 +244,8 @@ proptest! {
 
     #[test]
     fn a_damaged_record_is_json_or_refused(at in 0..ORDER.len(), bytes: [u8; 3]) {
-        let (order, mut content) = (schema(ALL_TYPES), ORDER.to_vec());
+        let order = schema(ALL_TYPES);
+        let mut content = ORDER.to_vec();
         content.splice(at..=at, bytes[..=at % 3].to_vec());
         let as_json = order.to_json(&content);
         prop_assert_eq!(order.check(&content).err(), as_json.clone().err());
@@ -256,7 +257,8 @@ proptest! {
     #[test]
     fn numbers_keep_their_branch_and_their_bits(index in 0..4_u8, bits: u64, shift in 0..64_u32) {
         let numbers = schema("['float','double','int','long']");
-        let (float, double) = (f32::from_bits(bits as u32), f64::from_bits(bits << shift));
+        let float = f32::from_bits(bits as u32);
+        let double = f64::from_bits(bits << shift);
         prop_assume!(!float.is_nan() && !double.is_nan());
         let value = match index {
             0 => float.to_le_bytes().into(),

@@ -147,7 +147,8 @@ proptest! {
         for (reader, writer) in [(0, 1), (1, 0)] {
             if parsed[reader].can_read(&parsed[writer], STRICT).is_empty() {
                 for value in values.iter().filter(|value| fits(&parsed[writer], value)) {
-                    let (read, written) = (&texts[reader], &texts[writer]);
+                    let read = &texts[reader];
+                    let written = &texts[writer];
                     prop_assert!(fits(&parsed[reader], value), "{} {} {}", read, written, value);
                 }
             }

@@ -179,7 +179,8 @@ proptest! {
         let start = UNIX_EPOCH + Duration::from_secs(1_700_000_000);
         let mut log = LogWriter::new(Path::new("test.hlog"), &mut out, start).unwrap();
         for (tag, since, length, values) in &runs {
-            let (since, length) = (*since, *length);
+            let since = *since;
+            let length = *length;
             let times = [since, length].map(|ms| Duration::from_millis(ms.into()));
             log.write(tag.as_deref(), times[0], times[1], &histogram(values)).unwrap();
         }

@@ -94,8 +94,8 @@ fn measure(
 ) -> Result<()> {
     let found = topic.reach()?.metadata(Some(std::slice::from_ref(&topic.name)))?.topics.pop();
     let named = TopicProduceData::default().with_name(topic_name(&topic.name));
-    let (topic, mut leader) =
-        (&named.with_topic_id(found.unwrap_or_default().topic_id), leader(topic)?);
+    let mut leader = leader(topic)?;
+    let topic = &named.with_topic_id(found.unwrap_or_default().topic_id);
     // This record shows that the consumer has come to the end.
     let mut due = vec![send(&mut leader, topic, None)?];
     arrivals.recv_timeout(FIRST_RECORD_TIMEOUT).context("the first record isn't delivered")?;

@@ -32,7 +32,8 @@ impl Slot {
         pace: Pace,
     ) -> Slot {
         let window = Window { pace, due: VecDeque::new(), unanswered: 0 };
-        let (leaders, routes) = (leaders.clone(), leaders.complete());
+        let routes = leaders.complete();
+        let leaders = leaders.clone();
         Slot { client: Box::new(client), window, leaders, share, routes, lost: None }
     }
 

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::task::{Ending, JobOutcome};
-use crate::cli::limits::WORKER_WAITING_JOBS_MAX;
+use crate::limits::WORKER_WAITING_JOBS_MAX;
 pub use evidence::RecordId;
 use evidence::{Blame, Company, Evidence};
 

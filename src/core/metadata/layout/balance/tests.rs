@@ -281,7 +281,8 @@ proptest! {
         (nodes, shards, groups) in (1..12_u32, 1..12_u16, 1..150_u32),
     ) {
         let layout = formed(groups, nodes).with_shards(|_| Some(shards), true).unwrap();
-        let (led, held) = (led(&layout), held(&layout));
+        let led = led(&layout);
+        let held = held(&layout);
         prop_assert!(is_even(&led.concat()) && is_even(&by_node(&led)), "{:?}", led);
         prop_assert!(is_even(&by_node(&held)), "{:?}", held);
     }

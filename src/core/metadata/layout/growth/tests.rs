@@ -141,7 +141,9 @@ proptest! {
     fn there_are_never_more_groups_than_there_once_were_shards(
         changes in prop::collection::vec((0..3, 1..7_u16), 1..20),
     ) {
-        let (mut layout, mut shards, mut most) = (formed(1, 1), 1, 1);
+        let mut layout = formed(1, 1);
+        let mut shards = 1;
+        let mut most = 1;
         for (id, (change, number)) in (100..).zip(changes) {
             let first = layout.staying().next().unwrap();
             match change {

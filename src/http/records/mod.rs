@@ -1,0 +1,46 @@
+//! Records over HTTP: the REST API at the address of `--http`.
+//!
+//! Like the web UI, this is a Kafka client of its own cluster, with the login of its caller.
+//! So the brokers apply their ACLs and quotas, and it has no rights of its own. All requests run on
+//! one thread, and wait without blocking it. So the records of concurrent requests can share a
+//! Produce request, and a long poll costs no thread.
+//!
+//! - `site`: routes requests. `openapi.json` describes the routes
+//! - `topics`: the leaders of a topic, as a caller may know them
+//! - `questions`: asks the brokers for offsets and producer ids
+//! - `query`, `forms`: read the parameters of a request, and the records in its body
+//! - `write`: checks the records of a request, and gives them their partitions
+//! - `writer`, `backlog`: send the records of many requests together, and find out their fate
+//! - `read`, `cursor`: read records from a position that the caller keeps
+//! - `answers`: the bodies and statuses of responses
+//! - `limits`: the limits of all this
+
+mod answers;
+mod backlog;
+mod cursor;
+mod forms;
+pub mod limits;
+mod query;
+mod questions;
+mod read;
+mod site;
+mod topics;
+mod write;
+mod writer;
+
+use std::net::TcpListener;
+
+use crate::shared::entrance::Entrance;
+use hutong_node::config::Config;
+use hutong_node::http::Server;
+use limits::REST_BODIES_BYTES_MAX;
+
+/// The server for the port that the node has bound.
+pub(crate) fn server(config: &Config, port: TcpListener, entrance: Entrance) -> Option<Server> {
+    let rest = config.rest.clone()?;
+    crate::shared::announce(&rest, &port, &entrance);
+    // A body is in memory about three times: as it has come, as records, and as batches.
+    let of_limit = config.limits.memory.map_or(usize::MAX, |limit| (limit / 32) as usize);
+    let room = REST_BODIES_BYTES_MAX.min(of_limit);
+    Some(Server::new("http", port, move || site::Rest::new(rest, entrance, room)))
+}
