@@ -22,19 +22,19 @@ const fn durable<'a>(title: &'a str, load: &'a str, figure: Figure) -> Headline<
 
 /// The lines of the README's first screen.
 const FIRST: [Headline; 3] = [
+    durable("durable requests a second, after 40 s at full speed", "lasting", Figure::Rate),
     durable("CPU seconds for each GB, with default clients at 30 MB/s", "rented", Figure::Cpu),
-    durable("p99 from producer to consumer under that load", "rented", Figure::ConsumerP99),
-    durable("time to catch up after a consumer's pause of 10 s", "pause", Figure::Back),
+    durable("producers' p99 while a consumer reads a backlog", "backlog", Figure::P99),
 ];
 
 const OTHERS: [Headline; 8] = [
+    durable("p99 from producer to consumer at 30 MB/s", "rented", Figure::ConsumerP99),
+    durable("time to catch up after a consumer's pause of 10 s", "pause", Figure::Back),
     durable("MB/s on a cloud volume of 125 MB/s", "full", Figure::Megabytes),
     durable("CPU seconds for each GB, with large batches at 70 MB/s", "steady", Figure::Cpu),
     durable("CPU seconds for each GB, on three nodes at 10 MB/s", "three", Figure::Cpu),
-    durable("producers' p99 while a consumer reads a backlog", "backlog", Figure::P99),
     durable("write amplification with default clients at 30 MB/s", "rented", Figure::Written),
     durable("write amplification at 10 MB/s on a node of 48 journals", "journals", Figure::Written),
-    durable("requests/s of one small record, after 40 s at full speed", "lasting", Figure::Rate),
     Headline {
         title: "p50 of 2,000 requests/s, if Hutong also answers from memory (`acks=2`)",
         load: "sparse",
@@ -45,7 +45,7 @@ const OTHERS: [Headline; 8] = [
 
 /// The three figures of the README.
 pub fn first(results: &Results) -> String {
-    let mut text = head(&["", "Hutong, on disk", "Kafka, in memory"]);
+    let mut text = head(&["one node on one CPU", "Hutong, on disk", "Kafka, in memory"]);
     for headline in FIRST {
         if let Some([ours, kafka]) = headline.figures(results) {
             text += &line(&[headline.title, &ours, &kafka]);
