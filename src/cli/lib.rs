@@ -242,7 +242,7 @@ fn completions(shell: Shell) -> anyhow::Result<()> {
 }
 
 fn exit_code(error: &anyhow::Error) -> ExitCode {
-    let is_lasting = |wrong: &ConfigError| !wrong.may_pass();
+    let is_lasting = |wrong: &ConfigError| matches!(wrong, ConfigError::Invalid(_));
     if error.is::<StdoutClosed>() {
         ExitCode::SUCCESS
     } else if error

@@ -31,7 +31,7 @@ impl AclMark {
         let peers = config.security.peers;
         let is_set = dir.join(NAME).exists();
         if is_set && peers != PeerSecurity::Required {
-            return Err(ConfigError(format!(
+            return Err(ConfigError::Invalid(format!(
                 "this node's cluster has ACLs, and strangers could get past them as nodes: start \
                  it with --peer-security required, or remove {} if ACLs were turned off meanwhile",
                 dir.join(NAME).display()

@@ -68,7 +68,7 @@ impl Keys {
         let mut set = KeySet::default();
         if let KeySource::File(_) = source {
             let wrong = |why: &str| {
-                ConfigError(format!(
+                ConfigError::Invalid(format!(
                     "--sasl-oauthbearer-jwks-endpoint-url {source} can't be used: {why}. Name the \
                      identity provider's JWKS."
                 ))

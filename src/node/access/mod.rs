@@ -59,7 +59,7 @@ impl NodeSecurity {
     /// If a file can't be used, or the system refuses a thread.
     pub fn start(config: &Config) -> Result<NodeSecurity> {
         let tls = NodeTls::load(config.security.tls())
-            .map_err(|error| crate::config::ConfigError(format!("{error:#}")))?;
+            .map_err(|error| crate::config::ConfigError::Invalid(format!("{error:#}")))?;
         let helpers = AccessHelpers::start(config, &tls)?;
         tls.watch()?;
         Ok(NodeSecurity { tls, helpers, exposure: Exposure::of(config) })

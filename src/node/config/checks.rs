@@ -3,18 +3,15 @@
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::{fmt, io};
 
-const LOOKUP_CURE: &str = "Check the name, or start again when the name server answers.";
-
-/// An invalid setting. The command then exits with code 2, unless the error may be temporary.
+/// Why a node can't start with its settings.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct ConfigError(pub String);
-
-impl ConfigError {
-    /// Whether the same settings may work later, so that a supervisor should restart the node.
-    pub fn may_pass(&self) -> bool {
-        self.0.ends_with(LOOKUP_CURE)
-    }
+pub enum ConfigError {
+    /// A setting is invalid. The command then exits with code 2.
+    #[error("{0}")]
+    Invalid(String),
+    /// A host name can't be resolved. That may work later, so a supervisor should restart the node.
+    #[error("{0}. Check the name, or start again when the name server answers.")]
+    Lookup(String),
 }
 
 /// Resolves `HOST:PORT`. While a machine boots, its resolver may report any name as unknown. So a
@@ -32,7 +29,7 @@ pub(super) fn look_up(
         Ok(found) if found.is_empty() => Err(wrong("the name has no address")),
         Ok(found) => Ok(found),
         Err(error) if has_name && error.kind() != io::ErrorKind::InvalidInput => {
-            Err(ConfigError(format!("can't look up {text} for {flag}: {error}. {LOOKUP_CURE}")))
+            Err(ConfigError::Lookup(format!("can't look up {text} for {flag}: {error}")))
         }
         Err(error) => Err(wrong(&error.to_string())),
     }
@@ -48,7 +45,7 @@ pub(super) fn within<T: PartialOrd + fmt::Display>(
 ) -> Result<T, ConfigError> {
     let value = value.unwrap_or(default);
     if value < min || value > max {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "{flag} is {value}; it must be from {min} to {max}: choose a number in between."
         )));
     }
@@ -58,7 +55,7 @@ pub(super) fn within<T: PartialOrd + fmt::Display>(
 /// Reads the address of an HTTP server. An error shows `port` in its examples.
 pub(super) fn http_address(flag: &str, text: &str, port: u16) -> Result<SocketAddr, ConfigError> {
     let wrong = |why: &str| {
-        ConfigError(format!(
+        ConfigError::Invalid(format!(
             "{flag} {text} is not an address to listen on: {why}. Write it as 127.0.0.1:{port}, \
              [::1]:{port} or name:{port}."
         ))
@@ -80,7 +77,7 @@ pub(super) fn one_of<T: Copy, const N: usize>(
     let found = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(typed.trim()));
     found.map(|(_, choice)| *choice).ok_or_else(|| {
         let names = choices.map(|(name, _)| name).join(", ");
-        ConfigError(format!("{flag} {typed:?} isn't offered: choose from {names}."))
+        ConfigError::Invalid(format!("{flag} {typed:?} isn't offered: choose from {names}."))
     })
 }
 

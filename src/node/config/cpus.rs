@@ -32,7 +32,7 @@ pub(super) fn placement(
         return Ok((shards, CpuPlacement::Unpinned));
     }
     if chosen.len() < usize::from(shards) {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "{shards} shards need a CPU each, and there are {}: {}. Ask for fewer with --shards, \
              or add --no-pin to let them share.",
             chosen.len(),
@@ -45,7 +45,7 @@ pub(super) fn placement(
 /// Reads a list of CPUs such as `0-3,8`.
 pub fn cpu_list(text: &str, allowed: &[usize]) -> Result<Vec<usize>, ConfigError> {
     let wrong = |part: &str| {
-        ConfigError(format!(
+        ConfigError::Invalid(format!(
             "--cpus {text} can't be read at {part:?}: write numbers and ranges, such as 0-3,8."
         ))
     };
@@ -59,13 +59,13 @@ pub fn cpu_list(text: &str, allowed: &[usize]) -> Result<Vec<usize>, ConfigError
         }
         for cpu in first..=last {
             if !allowed.contains(&cpu) {
-                return Err(ConfigError(format!(
+                return Err(ConfigError::Invalid(format!(
                     "--cpus names CPU {cpu}, on which this process may not run; allowed are {}.",
                     list(allowed)
                 )));
             }
             if cpus.contains(&cpu) {
-                return Err(ConfigError(format!(
+                return Err(ConfigError::Invalid(format!(
                     "--cpus names CPU {cpu} twice; each shard needs one of its own."
                 )));
             }
@@ -82,7 +82,7 @@ fn list(cpus: &[usize]) -> String {
 /// The CPUs that this process may use.
 pub fn allowed_cpus() -> Result<Vec<usize>, ConfigError> {
     let set = sched_getaffinity(Pid::from_raw(0)).map_err(|error| {
-        ConfigError(format!("can't ask which CPUs this process may run on: {error}."))
+        ConfigError::Invalid(format!("can't ask which CPUs this process may run on: {error}."))
     })?;
     Ok((0..CpuSet::count()).filter(|cpu| set.is_set(*cpu).unwrap_or(false)).collect())
 }

@@ -50,10 +50,10 @@ impl RawConfig {
     /// # Errors
     /// One sentence that names the file, the line and, if possible, the setting.
     pub fn from_file(path: &Path) -> Result<RawConfig, ConfigError> {
-        let text = text_file::read(path).map_err(|why| ConfigError(format!("{why}.")))?;
+        let text = text_file::read(path).map_err(|why| ConfigError::Invalid(format!("{why}.")))?;
         RawConfig::from_text(&text).map_err(|(at, why)| {
             let said = text_file::mistake(path, &text, at, &why);
-            ConfigError(if said.ends_with('?') { said } else { said + "." })
+            ConfigError::Invalid(if said.ends_with('?') { said } else { said + "." })
         })
     }
 

@@ -33,7 +33,7 @@ pub(super) fn add(
     options: &[String],
 ) -> Result<(), ConfigError> {
     let mut put = |source: &str, name: &str, value: &str| {
-        let wrong = |why: String| ConfigError(format!("{source} can't be used: {why}"));
+        let wrong = |why: String| ConfigError::Invalid(format!("{source} can't be used: {why}"));
         let name = dotted(&name.to_lowercase());
         if !is_known(&name) {
             let cure = cure_for(&name).unwrap_or("'hutong cluster config list' shows all.".into());
@@ -54,12 +54,12 @@ pub(super) fn add(
     }
     options.iter().try_for_each(|option| match option.split_once('=') {
         Some((name, value)) => put("--set", name, value),
-        None => Err(ConfigError(format!("--set takes KEY=VALUE, and not {option:?}."))),
+        None => Err(ConfigError::Invalid(format!("--set takes KEY=VALUE, and not {option:?}."))),
     })
 }
 
 /// Checks the cluster settings with which a new cluster is to begin, and fails if the cluster would
 /// refuse any of them.
 pub(super) fn checked(settings: FirstSettings) -> Result<FirstSettings, ConfigError> {
-    check(&settings).map(|()| settings).map_err(|why| ConfigError(format!("{why}.")))
+    check(&settings).map(|()| settings).map_err(|why| ConfigError::Invalid(format!("{why}.")))
 }

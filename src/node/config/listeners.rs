@@ -55,13 +55,13 @@ pub fn listeners(
     let mut advertised = named(ADVERTISED, options.advertised.as_deref(), "://")?;
     if let Some(typed) = &options.advertise {
         if !advertised.is_empty() {
-            return Err(ConfigError(format!(
+            return Err(ConfigError::Invalid(format!(
                 "--advertise {typed} and {ADVERTISED} both say what clients are told: remove one \
                  of them."
             )));
         }
         if options.listeners.is_some() {
-            return Err(ConfigError(format!(
+            return Err(ConfigError::Invalid(format!(
                 "--advertise {typed} is for a single listener: with --listeners, say it with \
                  {ADVERTISED} NAME://HOST:PORT."
             )));
@@ -70,7 +70,7 @@ pub fn listeners(
     }
     let typed = match (&options.listeners, &options.listen) {
         (Some(_), Some(listen)) => {
-            return Err(ConfigError(format!(
+            return Err(ConfigError::Invalid(format!(
                 "--listen {listen} and {LISTENERS} both say where to listen: remove one of them."
             )));
         }
@@ -136,7 +136,7 @@ fn with_one_port_checked(
             ),
             _ => continue,
         };
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "the listener {} has {{shard}} in its host, so it has one port, but {why}.",
             listener.name
         )));
@@ -158,7 +158,7 @@ fn with_that_of_nodes_first(
     let has_port = |at: &usize| listeners[*at].reach.listen[0].port() == own.port;
     let with_port = (0..listeners.len()).filter(has_port);
     let at = with_port.min_by_key(|at| !is_host(&listeners[*at])).ok_or_else(|| {
-        ConfigError(format!(
+        ConfigError::Invalid(format!(
             "{own} in --peers is the port of none of the {LISTENERS}: this node must listen where \
              the others look for it."
         ))
@@ -180,7 +180,9 @@ fn named(
         let wrong = |why: &str| {
             let example =
                 format!("NAME{divider}{}", if divider == ":" { "PLAINTEXT" } else { "b1:9092" });
-            ConfigError(format!("{flag} can't be read at {part:?}: {why}. Write {example}."))
+            ConfigError::Invalid(format!(
+                "{flag} can't be read at {part:?}: {why}. Write {example}."
+            ))
         };
         let (name, value) = part.split_once(divider).ok_or_else(|| wrong("it has no name"))?;
         let plain = |letter: char| letter.is_ascii_alphanumeric() || "_-.".contains(letter);
@@ -194,7 +196,9 @@ fn named(
         list.push((name, value.trim().to_string()));
     }
     if typed.is_some() && list.is_empty() {
-        return Err(ConfigError(format!("{flag} is empty: remove it, or name a listener.")));
+        return Err(ConfigError::Invalid(format!(
+            "{flag} is empty: remove it, or name a listener."
+        )));
     }
     Ok(list)
 }
@@ -202,13 +206,13 @@ fn named(
 /// Checks that each name belongs to a listener.
 fn check_names(names: &[&str], advertised: &[(String, String)]) -> Result<(), ConfigError> {
     if names.len() > LISTENERS_MAX {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "{LISTENERS} has {} listeners, and a node may have {LISTENERS_MAX}.",
             names.len()
         )));
     }
     if let Some((name, _)) = advertised.iter().find(|(name, _)| !names.contains(&name.as_str())) {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "{ADVERTISED} names the listener {name}, and there are: {}.",
             names.join(", ")
         )));
@@ -221,7 +225,7 @@ fn protocol_of(name: &str, protocols: &[(String, String)]) -> Result<Protocol, C
     let mapped = protocols.iter().find(|(of, _)| of == name).map(|(_, protocol)| protocol.as_str());
     Protocol::from_name(mapped.unwrap_or(name)).ok_or_else(|| {
         let choices = format!("{name}:PLAINTEXT, or SSL, SASL_PLAINTEXT or SASL_SSL");
-        ConfigError(match mapped {
+        ConfigError::Invalid(match mapped {
             Some(typed) => format!("{PROTOCOLS} {name}:{typed} is no protocol: write {choices}."),
             None => {
                 format!("the listener {name} has no protocol: say it with {PROTOCOLS} {choices}.")
@@ -267,7 +271,7 @@ fn check_ports(listeners: &[ListenerConfig], shards: u16) -> Result<(), ConfigEr
             if one.reach.listen.iter().any(|of_one| {
                 other.reach.listen.iter().any(|of_other| meet(of_one, of_other, [one, other]))
             }) {
-                return Err(ConfigError(format!(
+                return Err(ConfigError::Invalid(format!(
                     "the listeners {} and {} need the same ports: each has one for each of the \
                      {shards} shards, so leave as many between them.",
                     ports(one),

@@ -296,7 +296,7 @@ impl Config {
         if level >= floor {
             return Ok(());
         }
-        Err(ConfigError(format!(
+        Err(ConfigError::Invalid(format!(
             "--cluster-level {level} is too low for a new data directory: give at least {floor}, \
              or remove the option"
         )))
@@ -311,7 +311,7 @@ impl Config {
 fn rack(name: Option<String>) -> Result<String, ConfigError> {
     let name = name.unwrap_or_default().trim().to_owned();
     if name.len() > RACK_BYTES_MAX || name.contains(char::is_control) {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "--rack is too long or has control characters: give it a name of up to \
              {RACK_BYTES_MAX} bytes, such as eu-west-1a."
         )));
@@ -324,7 +324,7 @@ fn segment_bytes(size: Option<ByteSize>) -> Result<Option<u64>, ConfigError> {
     if !(SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX).contains(&bytes)
         || bytes % ENTRY_ALIGN_BYTES as u64 != 0
     {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "--segment-bytes is {}; it must be a multiple of 4KiB from {} to {}.",
             ByteSize(bytes),
             ByteSize(SEGMENT_BYTES_MIN),
@@ -380,7 +380,7 @@ fn max_idle(ms: Option<i64>) -> Result<Option<Duration>, ConfigError> {
 /// Whether an empty data directory joins a cluster.
 fn joins(join: Option<bool>, peers: &[Peer]) -> Result<bool, ConfigError> {
     if join == Some(true) && peers.len() < 2 {
-        return Err(ConfigError(
+        return Err(ConfigError::Invalid(
             "--join needs --peers with this node and others of the cluster that it joins.".into(),
         ));
     }

@@ -66,7 +66,7 @@ impl WebUiConfig {
         let certificate = Certificate::new("--page", files, raw.page_tls)?;
         // The URL isn't quoted, because it may have a password in it.
         let why = "--page-schema-registry can't be read: write one URL, such as http://HOST:8081.";
-        let registry = |typed| SchemaRegistry::new(typed).ok_or(ConfigError(why.into()));
+        let registry = |typed| SchemaRegistry::new(typed).ok_or(ConfigError::Invalid(why.into()));
         let registry = raw.page_schema_registry.as_deref().map(registry).transpose()?;
         Ok(Some(WebUiConfig { address, hosts, changes: raw.page_changes, certificate, registry }))
     }
@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(hosted.registry, Some(SchemaRegistry { url, login, is_loopback: false }));
         assert!(registry("http://[::1]:8081").unwrap().unwrap().registry.unwrap().is_loopback);
         for wrong in ["a:8081", "ftp://key:hunter2@a", "http://", "http://a,http://b"] {
-            let said = registry(wrong).unwrap_err().0;
+            let said = registry(wrong).unwrap_err().to_string();
             assert!(said.contains("http://HOST:8081") && !said.contains("hunter2"), "{said}");
         }
     }
@@ -108,6 +108,6 @@ mod tests {
     fn hosts_are_plain_names() {
         let named = page("page = 'localhost:1'", "page-hosts = ['A.example', '[::2]']");
         assert_eq!(named.unwrap().unwrap().hosts, ["a.example", "::2", "localhost"]);
-        assert!(page("page-hosts = 'a:80'", "").unwrap_err().0.contains("a:80"));
+        assert!(page("page-hosts = 'a:80'", "").unwrap_err().to_string().contains("a:80"));
     }
 }

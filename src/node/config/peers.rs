@@ -44,7 +44,7 @@ pub fn checked(
     }
     for pair in peers.windows(2) {
         if pair[0].node == pair[1].node {
-            return Err(ConfigError(format!(
+            return Err(ConfigError::Invalid(format!(
                 "--peers names node {} twice: give each node a number of its own.",
                 pair[0].node
             )));
@@ -52,7 +52,7 @@ pub fn checked(
     }
     let Some(own) = peers.iter().find(|peer| peer.node == node) else {
         let nodes: Vec<String> = peers.iter().map(|peer| peer.node.to_string()).collect();
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "--peers has the nodes {}, and this is node {node}: say with --node-id which of them \
              it is, or add it.",
             nodes.join(", ")
@@ -63,7 +63,7 @@ pub fn checked(
         peer.node != node && peer.host == own.host && own_ports.contains(&u32::from(peer.port))
     };
     if let Some(peer) = peers.iter().find(taken) {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "{peer} in --peers is one of the ports {} to {} that node {node} has itself, one for \
              each shard: leave as many between the nodes of a host as they have shards.",
             own_ports.start,
@@ -83,7 +83,7 @@ fn check_alone(peer: &Peer) -> Result<(), ConfigError> {
     } else {
         return Ok(());
     };
-    Err(ConfigError(format!("{peer} in --peers can't be used: {why}.")))
+    Err(ConfigError::Invalid(format!("{peer} in --peers can't be used: {why}.")))
 }
 
 /// The cluster's id, if one was given. All nodes must have the same.
@@ -93,7 +93,7 @@ fn check_alone(peer: &Peer) -> Result<(), ConfigError> {
 pub fn cluster_id(id: Option<String>, peers: &[Peer]) -> Result<Option<String>, ConfigError> {
     let Some(id) = id else {
         if peers.len() > 1 {
-            return Err(ConfigError(
+            return Err(ConfigError::Invalid(
                 "--peers needs a --cluster-id, the same for all of its nodes: by it they know \
                  that they belong together."
                     .into(),
@@ -103,7 +103,7 @@ pub fn cluster_id(id: Option<String>, peers: &[Peer]) -> Result<Option<String>, 
     };
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     if id.is_empty() || id.len() > CLUSTER_ID_BYTES_MAX || !id.chars().all(plain) {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "--cluster-id {id:?} can't be used: take 1 to {CLUSTER_ID_BYTES_MAX} letters, digits, \
              dots, dashes and underscores."
         )));

@@ -74,7 +74,7 @@ impl Reach {
             found.push(SocketAddr::from((Ipv6Addr::LOCALHOST, port)));
         }
         if let Some(own) = own.filter(|own| own.port != port) {
-            return Err(ConfigError(format!(
+            return Err(ConfigError::Invalid(format!(
                 "--listen {text} and {own} in --peers have different ports: this node must listen \
                  where the others look for it."
             )));
@@ -117,7 +117,7 @@ impl Reach {
 /// them.
 fn addresses(typed: Typed<'_>, text: &str) -> Result<Vec<SocketAddr>, ConfigError> {
     let wrong = |why: &str| {
-        ConfigError(format!(
+        ConfigError::Invalid(format!(
             "{}{text} is not an address to listen on: {why}. Write it as 127.0.0.1:9092, \
              [::1]:9092 or name:9092.",
             typed.listen
@@ -136,7 +136,7 @@ fn addresses(typed: Typed<'_>, text: &str) -> Result<Vec<SocketAddr>, ConfigErro
 fn check_last(typed_at: &str, port: u16, shards: u16) -> Result<(), ConfigError> {
     let last = u32::from(port) + u32::from(shards) - 1;
     if port != 0 && last > 65535 {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "{shards} shards need the ports {port} to {last}, and ports end at 65535: choose a \
              lower port with {}.",
             Typed::flag(typed_at)
@@ -152,7 +152,7 @@ fn advertised(
     shards: u16,
 ) -> Result<(String, Option<u16>), ConfigError> {
     let wrong = |why: &str| {
-        ConfigError(format!(
+        ConfigError::Invalid(format!(
             "{}{text} is no host that clients could connect to: {why}. Write it as name, \
              name:9092, 10.0.0.7 or [::1]:9092.",
             typed.advertise
@@ -174,7 +174,7 @@ fn host_of(typed: Typed<'_>, text: &str, found: &[SocketAddr]) -> Result<String,
     let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']').to_string();
     if let Some(any) = found.iter().map(SocketAddr::ip).find(|ip| ip.is_unspecified()) {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "{}{any} takes connections on every address, and clients can't be told to connect to \
              {any}: name the host they reach this node by with {}HOST.",
             typed.listen, typed.advertise

@@ -151,7 +151,7 @@ impl RestConfig {
         match self.is_implied {
             // Each request is then refused with the reason.
             true => Ok(tls),
-            false => Err(ConfigError(format!("{flag} {address} {why}."))),
+            false => Err(ConfigError::Invalid(format!("{flag} {address} {why}."))),
         }
     }
 }
@@ -168,7 +168,7 @@ fn origin(flag: &str, typed: &str) -> Result<String, ConfigError> {
             let usual_port = if scheme.as_str() == "https" { ":443" } else { ":80" };
             Ok(origin.strip_suffix(usual_port).unwrap_or(&origin).to_owned())
         }
-        _ => Err(ConfigError(format!(
+        _ => Err(ConfigError::Invalid(format!(
             "{flag}-origins can't be read at {typed:?}: write each site with its scheme, and \
              without path or wildcard, such as https://shop.example,http://localhost:3000."
         ))),
@@ -213,7 +213,7 @@ mod tests {
         assert_eq!(address(raw("dev = true\nno-registry = true")).unwrap(), None);
         let given = raw("registry = '[::1]:1'").over(raw("no-registry = true"));
         assert_eq!(address(given).unwrap().unwrap(), "[::1]:1");
-        let refused = address(raw("registry = '0.0.0.0:1'")).unwrap_err().0;
+        let refused = address(raw("registry = '0.0.0.0:1'")).unwrap_err().to_string();
         assert!(
             refused.contains("write schemas without a login") && refused.contains("--registry-tls")
         );

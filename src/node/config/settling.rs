@@ -38,13 +38,13 @@ pub(super) fn bucket(raw: &RawConfig) -> Result<Option<Address>, ConfigError> {
     } = raw.clone();
     let has_more = ca.is_some() || endpoint.is_some() || region.is_some() || credentials.is_some();
     if has_more && raw.bucket.is_none() {
-        return Err(ConfigError(
+        return Err(ConfigError::Invalid(
             "an option about a bucket is given: name it with --bucket.".into(),
         ));
     }
     let options = Options { endpoint, region, ca, credentials };
     let address = raw.bucket.as_ref().map(|text| Address::parse(text, &options)).transpose();
-    address.map_err(|why| ConfigError(format!("--bucket can't be used: {why}.")))
+    address.map_err(|why| ConfigError::Invalid(format!("--bucket can't be used: {why}.")))
 }
 
 impl Settling {

@@ -41,7 +41,7 @@ impl Timings {
         let mut timings = Timings::DEFAULT;
         for pair in text.split_terminator(',') {
             timings.set(pair).ok_or_else(|| {
-                ConfigError(format!(
+                ConfigError::Invalid(format!(
                     "{VARIABLE} has {pair:?}, which is no timing with its milliseconds: unset it."
                 ))
             })?;

@@ -26,7 +26,9 @@ impl Certificate {
             (None, None, Some(true)) => Ok(Certificate::OfListener),
             (None, None, _) | (.., Some(false)) => Ok(Certificate::None),
             (Some(certificate), Some(key), _) => Ok(Certificate::Own(certificate, key)),
-            _ => Err(ConfigError(format!("{flag}-certificate and {flag}-key need each other."))),
+            _ => Err(ConfigError::Invalid(format!(
+                "{flag}-certificate and {flag}-key need each other."
+            ))),
         }
     }
 
@@ -44,7 +46,7 @@ impl Certificate {
                     "{flag}-tls needs a listener with TLS, or {flag}-certificate and {flag}-key."
                 );
                 let tls = security.listeners.iter().find_map(|listener| listener.tls.clone());
-                tls.map(|tls| (tls.certificate, tls.key)).ok_or(ConfigError(why))?
+                tls.map(|tls| (tls.certificate, tls.key)).ok_or(ConfigError::Invalid(why))?
             }
         };
         let (client_auth, mapping) = Default::default();
@@ -72,7 +74,7 @@ pub(super) fn hosts(option: &str, list: Option<&str>) -> Result<Vec<String>, Con
             return Ok(address.to_string());
         }
         if !typed.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter)) {
-            return Err(ConfigError(format!(
+            return Err(ConfigError::Invalid(format!(
                 "{option} can't be read at {typed:?}: write host names without scheme, port or \
                  wildcard, such as broker1,hutong.example.org."
             )));

@@ -96,7 +96,7 @@ pub(crate) fn check_new_node(config: &Config) -> Result<(), ConfigError> {
     let Exposure { listeners, is_meant, cure } = Exposure::of(config);
     let open = listeners.iter().find(|(_, risks)| risks.contains(&Risk::NoLogin));
     if let Some((name, _)) = open.filter(|_| !is_meant) {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "the listener {name} would let other machines read and delete records without a login: \
              say with --insecure that this is meant, or add a login with: {}",
             cure.join(" && ")
@@ -107,7 +107,7 @@ pub(crate) fn check_new_node(config: &Config) -> Result<(), ConfigError> {
         && config.security.wants_acls()
         && config.security.peers != PeerSecurity::Required
     {
-        return Err(ConfigError(
+        return Err(ConfigError::Invalid(
             "a new cluster with --bootstrap-user has ACLs on, so its nodes must prove who they \
              are: start them with --peer-security required."
                 .into(),

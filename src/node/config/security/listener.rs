@@ -65,7 +65,7 @@ fn check_shared_options(
             (false, _) => Protocol::SaslPlaintext,
         };
         let cure = protocol_option(listeners, wanted, |listener| listener == last);
-        Err(ConfigError(format!(
+        Err(ConfigError::Invalid(format!(
             "--{option} would protect nothing, since no listener has {lacking}: give it to one, \
              as with {cure}."
         )))
@@ -80,7 +80,7 @@ fn check_shared_options(
         && with(|protocol| protocol == Protocol::Ssl).is_none()
         && let Some(listener) = with(Protocol::has_tls)
     {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "--ssl-client-auth is for listeners with SSL, as in Kafka, and there is none: for one \
              with SASL_SSL, write it below [listener.name.{}] in the file of --config.",
             listener.name.to_ascii_lowercase()
@@ -100,14 +100,14 @@ fn check_own_options(
         listeners.iter().find(|listener| listener.name == name)
     else {
         let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "{table} names no listener; there are: {}.",
             names.join(", ")
         )));
     };
     let tls = own.about_tls().filter(|_| !protocol.has_tls());
     match tls.or(own.about_sasl().filter(|_| !protocol.has_sasl())) {
-        Some(option) => Err(ConfigError(format!(
+        Some(option) => Err(ConfigError::Invalid(format!(
             "{option} in {table} would protect nothing, since that listener has {}: remove it, or \
              change --listener-security-protocol-map.",
             protocol.name()
@@ -144,7 +144,7 @@ fn secure(
         && is_overheard
         && options.insecure != Some(true)
     {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "PLAIN would send passwords to the listener {} in plain text: give it SASL_SSL, take \
              PLAIN out of its sasl-enabled-mechanisms, or say with --insecure that this is meant.",
             listener.name
@@ -156,7 +156,7 @@ fn secure(
 fn tls(own: &LoginOptions, listener: &ListenerConfig) -> Result<ListenerTls, ConfigError> {
     let needed = |file: &Option<PathBuf>, flag: &str, what: &str| {
         file.clone().ok_or_else(|| {
-            ConfigError(format!(
+            ConfigError::Invalid(format!(
                 "the listener {} has {} and no {what}: add {flag} FILE ('hutong cert' makes the \
                  files).",
                 listener.name,
@@ -166,8 +166,8 @@ fn tls(own: &LoginOptions, listener: &ListenerConfig) -> Result<ListenerTls, Con
     };
     let client_auth = client_auth(own)?;
     let rules = own.ssl_principal_mapping_rules.as_deref().map(str::parse).transpose();
-    let rules =
-        rules.map_err(|why| ConfigError(format!("--ssl-principal-mapping-rules: {why}.")))?;
+    let rules = rules
+        .map_err(|why| ConfigError::Invalid(format!("--ssl-principal-mapping-rules: {why}.")))?;
     Ok(ListenerTls {
         certificate: needed(&own.ssl_certificate, "--ssl-certificate", "certificate")?,
         key: needed(&own.ssl_key, "--ssl-key", "private key")?,
@@ -203,7 +203,9 @@ fn mechanisms(own: &LoginOptions, has_oauth: bool) -> Result<Vec<Mechanism>, Con
         }
     }
     if mechanisms.is_empty() {
-        return Err(ConfigError(format!("{FLAG} is empty: remove it, or name a mechanism.")));
+        return Err(ConfigError::Invalid(format!(
+            "{FLAG} is empty: remove it, or name a mechanism."
+        )));
     }
     Ok(mechanisms)
 }

@@ -131,7 +131,7 @@ impl Security {
         let (peers, peer_files) = between_nodes(options)?;
         let first = &listeners[0];
         if !is_alone && peers == PeerSecurity::Off && first.protocol != Protocol::Plaintext {
-            return Err(ConfigError(format!(
+            return Err(ConfigError::Invalid(format!(
                 "other nodes connect to the listener {}, which has {}, and nodes prove who they \
                  are by certificates: add --peer-certificate, --peer-key and --peer-ca ('hutong \
                  cert' makes the files).",
@@ -185,7 +185,7 @@ fn between_nodes(
     }
     let needed = |flag: &str, file: &Option<PathBuf>| {
         file.clone().ok_or_else(|| {
-            ConfigError(format!(
+            ConfigError::Invalid(format!(
                 "{flag} is missing: TLS between nodes needs --peer-certificate, --peer-key and \
                  --peer-ca ('hutong cert' makes the files)."
             ))
@@ -208,7 +208,7 @@ fn super_users(typed: &str) -> Result<Vec<String>, ConfigError> {
         if principal == ANONYMOUS || is_user && !is_list {
             return Ok(principal.to_string());
         }
-        Err(ConfigError(format!(
+        Err(ConfigError::Invalid(format!(
             "--super-users can't be read at {principal:?}: name each user, with semicolons in \
              between, as in 'User:alice;User:bob'."
         )))
@@ -219,7 +219,7 @@ fn super_users(typed: &str) -> Result<Vec<String>, ConfigError> {
 fn bootstrap_user(options: &SecurityOptions) -> Result<Option<BootstrapUser>, ConfigError> {
     let Some(name) = options.bootstrap_user.clone() else {
         return match options.bootstrap_password_file {
-            Some(_) => Err(ConfigError(
+            Some(_) => Err(ConfigError::Invalid(
                 "--bootstrap-password-file has no user: add --bootstrap-user NAME.".into(),
             )),
             None => Ok(None),
@@ -228,18 +228,18 @@ fn bootstrap_user(options: &SecurityOptions) -> Result<Option<BootstrapUser>, Co
     // The name goes into `super.users`, which is split at semicolons and trimmed.
     let fits_list = !name.contains(';') && name.trim() == name;
     if !is_user_name(&name) || !fits_list || name.starts_with(USER_PREFIX) {
-        return Err(ConfigError(format!(
+        return Err(ConfigError::Invalid(format!(
             "--bootstrap-user {name:?} can't be a user's name: take one such as admin, of at most \
              {USER_NAME_BYTES_MAX} bytes, without '{USER_PREFIX}' and without semicolons."
         )));
     }
     let password = match (&options.bootstrap_password_file, &options.bootstrap_password) {
         (Some(file), _) => secret_file::read_password(file)
-            .map_err(|why| ConfigError(format!("--bootstrap-password-file: {why}.")))?,
+            .map_err(|why| ConfigError::Invalid(format!("--bootstrap-password-file: {why}.")))?,
         (None, Some(given)) => secret_file::password(given.expose())
-            .map_err(|why| ConfigError(format!("{PASSWORD_VARIABLE} {why}.")))?,
+            .map_err(|why| ConfigError::Invalid(format!("{PASSWORD_VARIABLE} {why}.")))?,
         (None, None) => {
-            return Err(ConfigError(format!(
+            return Err(ConfigError::Invalid(format!(
                 "--bootstrap-user {name} has no password: add --bootstrap-password-file FILE, or \
                  set {PASSWORD_VARIABLE}."
             )));

@@ -50,7 +50,7 @@ impl Oauth {
             (true, _) => {}
             (false, None) => return Ok(None),
             (false, Some(option)) => {
-                return Err(ConfigError(format!(
+                return Err(ConfigError::Invalid(format!(
                     "--{option} has no effect, since no listener takes tokens: add OAUTHBEARER to \
                      --sasl-enabled-mechanisms."
                 )));
@@ -71,7 +71,7 @@ impl Oauth {
         };
         // The URL isn't quoted, because it may have a password in it.
         let keys = key_source(url).map_err(|why| {
-            ConfigError(format!("{URL} {why}: write https://HOST/PATH or file:PATH."))
+            ConfigError::Invalid(format!("{URL} {why}: write https://HOST/PATH or file:PATH."))
         })?;
         Ok(Some(Oauth { keys, rules }))
     }
@@ -79,7 +79,9 @@ impl Oauth {
 
 fn needed<'a>(flag: &str, value: Option<&'a str>) -> Result<&'a str, ConfigError> {
     value.map(str::trim).filter(|value| !value.is_empty()).ok_or_else(|| {
-        ConfigError(format!("OAUTHBEARER can't check tokens without {flag}: give it a value."))
+        ConfigError::Invalid(format!(
+            "OAUTHBEARER can't check tokens without {flag}: give it a value."
+        ))
     })
 }
 

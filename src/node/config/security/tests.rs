@@ -88,7 +88,7 @@ fn the_first_user_needs_a_password_that_is_not_empty() {
     for (password, part) in [(None, "no password"), (Some(Secret::new("")), "is empty")] {
         let mut raw = raw(&["--listeners SASL_PLAINTEXT://127.0.0.1:1 --bootstrap-user a"]);
         raw.security.bootstrap_password = password;
-        assert!(Config::new(raw, &[0]).unwrap_err().0.contains(part));
+        assert!(Config::new(raw, &[0]).unwrap_err().to_string().contains(part));
     }
 }
 
@@ -100,7 +100,7 @@ fn tokens_need_keys_and_an_issuer_and_an_audience() {
         for instead in ["", &format!("{flag}=")] {
             let mut flags: [&str; 3] = OAUTH;
             flags[at] = instead;
-            assert!(node("SASL_PLAINTEXT", &flags).unwrap_err().0.contains(flag));
+            assert!(node("SASL_PLAINTEXT", &flags).unwrap_err().to_string().contains(flag));
         }
     }
 }
@@ -113,14 +113,14 @@ fn keys_come_without_tls_from_loopback_only() {
     }
     for url in ["http://127.0.0.1.invalid/k", "https://a:hunter2@localhost/k", "ftp://localhost/k"]
     {
-        assert!(!with(url).unwrap_err().0.contains("hunter2"));
+        assert!(!with(url).unwrap_err().to_string().contains("hunter2"));
     }
 }
 
 #[test]
 fn plain_needs_tls_or_loopback_or_insecure() {
     let plain = "--sasl-enabled-mechanisms plain";
-    assert!(node("SASL_PLAINTEXT", &[plain, OPEN]).unwrap_err().0.contains("--insecure"));
+    assert!(node("SASL_PLAINTEXT", &[plain, OPEN]).unwrap_err().to_string().contains("--insecure"));
     node("SASL_PLAINTEXT", &[plain, OPEN, "--insecure"]).unwrap();
     node("SASL_PLAINTEXT", &[plain]).unwrap();
     node("SASL_SSL", &[plain, OPEN, TLS]).unwrap();
@@ -156,8 +156,15 @@ fn a_listeners_own_settings_beat_options_and_options_beat_the_file() {
     assert_eq!(security.listeners[2].session_max.unwrap().as_secs(), 2);
     assert_eq!(security.super_users, ["User:CN=a,O=b", "User:c"]);
     assert_eq!(security.connections_per_address_max, Some(7));
-    assert!(read(&file.replace("out.side", "typo")).unwrap_err().0.contains("no listener"));
-    assert!(read(&file.replace(":SASL_SSL", ":SSL")).unwrap_err().0.contains("protect nothing"));
+    assert!(
+        read(&file.replace("out.side", "typo")).unwrap_err().to_string().contains("no listener")
+    );
+    assert!(
+        read(&file.replace(":SASL_SSL", ":SSL"))
+            .unwrap_err()
+            .to_string()
+            .contains("protect nothing")
+    );
 }
 
 #[test]
