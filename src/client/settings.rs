@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
 use crate::cluster::{Cluster, text};
 use crate::connection::check;
 use hutong_protocol::kafka::admin_fields::ONLY_SET_TAG;
+use hutong_protocol::model::WITHOUT_EFFECT;
 use hutong_protocol::model::units::setting_with_unit;
 
 /// The operations of `IncrementalAlterConfigs` that are used here.
@@ -28,9 +29,6 @@ const SOURCE_CLUSTER: i8 = 3;
 pub const SOURCE_START: i8 = 4;
 const SOURCE_DEFAULT: i8 = 5;
 pub(crate) const SOURCE_GROUP: i8 = 8;
-
-/// How Hutong's documentation of a setting begins if the setting does nothing.
-const WITHOUT_EFFECT: &str = "Accepted for compatibility";
 
 /// The number of topics or groups in one request. Each gets dozens of settings.
 pub(crate) const RESOURCES_PER_REQUEST: usize = 100;

@@ -115,7 +115,7 @@ impl Cluster<'_> {
         }
         print(&plan.text(dry_run))?;
         if !dry_run {
-            node.admin_call(AdminCall::Change(change))?.map_err(|why| anyhow!(why))?;
+            node.admin_call(AdminCall::Change(change))??;
         }
         Ok(Some(plan))
     }
@@ -141,11 +141,7 @@ impl Cluster<'_> {
         };
         let loads = loads::ask(&mut node)?.loads;
         let change = LayoutChange::BalanceLoads { epoch: now.epoch, loads: loads.clone() };
-        let plan = BalancePlan {
-            next: now.balanced(is_up, &loads).map_err(|why| anyhow!(why))?,
-            now,
-            loads,
-        };
+        let plan = BalancePlan { next: now.balanced(is_up, &loads)?, now, loads };
         Ok((plan, change, node))
     }
 }

@@ -16,13 +16,12 @@ use crate::progress::ProgressLine;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::Login;
 use hutong_client::quorum::Led;
-use hutong_core::metadata::layout::OVERTAKEN;
-use hutong_core::metadata::layout::balance::SHARDS_UNKNOWN;
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, LEFT, LayoutChange, NO_MAJORITY};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
 use hutong_node::config::peers::Peer;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_node::net::node_connection::NodeConnection;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
+use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 use hutong_protocol::model::units::seconds;
 
 /// The pause between two checks of the progress, and before a change is repeated.
@@ -30,11 +29,12 @@ pub(super) const PAUSE: Duration = Duration::from_millis(500);
 /// How often a request to change the cluster's layout is repeated at most, if another change comes
 /// between or an election is under way.
 const REPEATS_MAX: usize = 10;
-/// The texts of the temporary refusals after which a change of the cluster's layout is tried again.
+/// The codes of the temporary refusals after which a change of the cluster's layout is tried again.
 /// Each means that the change had no effect. They occur in a healthy cluster: nodes change the
 /// layout themselves when they first meet, and a node can't tell an election from a lost majority
 /// before the election is over.
-pub(super) const PASSING: &[&str] = &[OVERTAKEN, NO_MAJORITY, SHARDS_UNKNOWN];
+pub(super) const PASSING: &[RefusalCode] =
+    &[RefusalCode::LayoutChanged, RefusalCode::NoMajority, RefusalCode::ShardsUnknown];
 
 /// How long to wait for the effects of a change.
 #[derive(Clone, Copy, Debug, Args)]
@@ -305,8 +305,10 @@ impl Cluster<'_> {
         for at in self.bootstrap {
             match self.open(at).and_then(|mut node| node.admin_call(question.clone())) {
                 Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(why)) if why.contains(LEFT) => problem = anyhow!(why),
-                Ok(Err(why)) => bail!("{why}"),
+                Ok(Err(refusal)) if refusal.code == RefusalCode::HasLeft => {
+                    problem = refusal.into()
+                }
+                Ok(Err(refusal)) => return Err(refusal.into()),
                 Err(_) if is_refusal(&problem) => {}
                 Err(error) => problem = error,
             }
@@ -350,22 +352,25 @@ impl Cluster<'_> {
     }
 }
 
-/// Calls `ask`, and calls it again after a pause while its error contains one of the texts in
+/// Calls `ask`, and calls it again after a pause while it is refused with one of the codes in
 /// `passing`. The number of repeats is bounded.
 pub(super) fn repeated<T>(
     pause: Duration,
-    passing: &[&str],
+    passing: &[RefusalCode],
     mut ask: impl FnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     for _ in 0..REPEATS_MAX {
         match ask() {
-            Err(error) if passing.iter().any(|words| error.to_string().contains(words)) => {
-                std::thread::sleep(pause);
-            }
+            Err(error) if passing.contains(&refusal_code(&error)) => std::thread::sleep(pause),
             answer => return answer,
         }
     }
     ask()
+}
+
+/// The code of the refusal behind an error. Errors that are no refusals have the code `Other`.
+pub(super) fn refusal_code(error: &anyhow::Error) -> RefusalCode {
+    error.downcast_ref::<AdminRefusal>().map_or(RefusalCode::Other, |refusal| refusal.code)
 }
 
 /// Whether TLS or the login has failed.
@@ -376,38 +381,23 @@ pub(super) fn is_refusal(error: &anyhow::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hutong_core::metadata::layout::BEING_REMOVED;
 
     /// The outcome of a change and the number of requests for it, if the node refuses the first
     /// `refusals` requests.
-    fn after(refusals: usize, why: &str) -> (Result<(), String>, usize) {
+    fn after(refusals: usize, code: RefusalCode) -> (Result<(), RefusalCode>, usize) {
         let mut asked = 0;
         let outcome = repeated(Duration::ZERO, PASSING, || {
             asked += 1;
-            if asked > refusals { Ok(()) } else { bail!("{why}") }
+            if asked > refusals { Ok(()) } else { Err(code.because("no").into()) }
         });
-        (outcome.map_err(|error| error.to_string()), asked)
-    }
-
-    /// When a node refuses to change the layout, it sends only a text, and no error code. Released
-    /// commands search that text for certain words to decide on a retry, and released nodes send
-    /// them, so the words must not change.
-    #[test]
-    fn the_words_that_decide_a_retry_stay_as_they_were_released() {
-        assert_eq!(BEING_REMOVED, "is being removed already");
-        assert_eq!(OVERTAKEN, "changed by somebody else");
-        assert_eq!(SHARDS_UNKNOWN, "has not told its number of shards yet");
-        assert_eq!(
-            NO_MAJORITY,
-            "the cluster can't be changed now: the nodes that run are no majority of it. Nothing \
-             was changed; 'hutong cluster status' tells which nodes are missing"
-        );
+        (outcome.map_err(|error| refusal_code(&error)), asked)
     }
 
     #[test]
     fn a_change_waits_for_an_election_but_not_for_a_lost_majority() {
-        assert_eq!(after(3, NO_MAJORITY), (Ok(()), 4));
-        assert_eq!(after(1000, NO_MAJORITY), (Err(NO_MAJORITY.into()), REPEATS_MAX + 1));
-        assert_eq!(after(1, "there is no node 9"), (Err("there is no node 9".into()), 1));
+        let code = RefusalCode::NoMajority;
+        assert_eq!(after(3, code), (Ok(()), 4));
+        assert_eq!(after(1000, code), (Err(code), REPEATS_MAX + 1));
+        assert_eq!(after(1, RefusalCode::Other), (Err(RefusalCode::Other), 1));
     }
 }

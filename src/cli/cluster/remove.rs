@@ -8,15 +8,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 
-use super::change::{Cluster, PAUSE, WaitArgs, is_refusal};
+use super::change::{Cluster, PAUSE, WaitArgs, is_refusal, refusal_code};
 use super::found::ClusterState;
 use crate::output::print;
 use crate::progress::ProgressLine;
 use crate::topic::delete::delete_for_good;
 use hutong_client::connection::Endpoint;
-use hutong_core::metadata::layout::{BEING_REMOVED, NodeState, OVERTAKEN, STILL_NEEDED};
+use hutong_core::metadata::layout::NodeState;
 use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, LayoutChange, REMOVALS_FROM};
 use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::refusal::RefusalCode;
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -63,7 +64,7 @@ impl Cluster<'_> {
         }
         match cluster.change(LayoutChange::Remove { node }) {
             // An earlier command has begun to remove the node, but didn't wait for the end.
-            Err(error) if error.to_string().contains(BEING_REMOVED) => {}
+            Err(error) if refusal_code(&error) == RefusalCode::BeingRemoved => {}
             removed => removed?,
         }
         print(&format!("decommissioning node {node}: other nodes take its Raft groups\n"))?;
@@ -94,7 +95,7 @@ impl Cluster<'_> {
     fn delete_lost_topics(&self, node: NodeId, named: &[String]) -> anyhow::Result<()> {
         let lost = match self.ask_patiently(&AdminCall::LostTopics { node }) {
             // An earlier command has deleted them already, or the node is back.
-            Err(error) if error.to_string().contains(BEING_REMOVED) => BTreeSet::new(),
+            Err(error) if refusal_code(&error) == RefusalCode::BeingRemoved => BTreeSet::new(),
             answer => admin_call::names(&answer?).context("the node says nonsense")?,
         };
         if lost.is_empty() {
@@ -153,9 +154,9 @@ impl Cluster<'_> {
                 "Raft group {group} has no leader, and may still need the node"
             )));
         }
-        let passes = |why: String| why.contains(STILL_NEEDED) || why.contains(OVERTAKEN);
+        let passing = [RefusalCode::StillNeeded, RefusalCode::LayoutChanged];
         match self.change(LayoutChange::Forget { node }) {
-            Err(error) if passes(error.to_string()) => Ok(Some(error.to_string())),
+            Err(error) if passing.contains(&refusal_code(&error)) => Ok(Some(error.to_string())),
             forgotten => forgotten.map(|()| None),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, bail};
 use clap::Args;
 
 use super::advice::{QUEUE_CURE, queue_name};
@@ -14,8 +14,8 @@ use hutong_client::queue::holding::{
     SubscribedQueues, retention_ms, subscriptions, waits_by_default,
 };
 use hutong_client::topic::settings::settings;
-use hutong_core::metadata::layout::OVERTAKEN;
 use hutong_core::shard::peers::wire::admin_call::AdminCall;
+use hutong_protocol::model::refusal::RefusalCode;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The Raft group that holds the catalog. Its leader decides on the cluster's feature level.
@@ -60,18 +60,18 @@ impl Cluster<'_> {
         };
         // A node accepts a request for a level that is already reached, so a request with an
         // unknown outcome can be repeated.
-        let mut passing = vec![OVERTAKEN];
+        let mut passing = vec![RefusalCode::LayoutChanged];
         let answering = found.nodes.iter().filter(|node| node.problem.is_none()).count();
         // The upgrade only waits for group 0 to elect a leader if a majority of the nodes answers.
         // Fewer nodes elect no leader, and each check may wait for the timeouts of the missing
         // nodes.
         if 2 * answering > found.nodes.len() {
-            passing.extend([NO_LEADER, "has no controller"]);
+            passing.push(RefusalCode::NoController);
         }
         // Nodes that have just started may answer this command before they have connected to each
         // other. So if all nodes answer, a refusal because a node can't be reached is retried.
         if answering == found.nodes.len() {
-            passing.push("can't be reached");
+            passing.push(RefusalCode::NodeUnreachable);
         }
         let mut first = Some(found);
         repeated(PAUSE, &passing, || {
@@ -128,8 +128,8 @@ impl Cluster<'_> {
         level: FeatureLevel,
         to: FeatureLevel,
     ) -> anyhow::Result<()> {
-        let (_, leader) =
-            found.leaders().find(|(group, _)| *group == CATALOG_GROUP).context(NO_LEADER)?;
+        let leader = found.leaders().find(|(group, _)| *group == CATALOG_GROUP);
+        let (_, leader) = leader.ok_or_else(|| RefusalCode::NoController.because(NO_LEADER))?;
         let node = found.nodes.iter().find(|node| node.id == leader.node);
         let node = node.context("nobody knows where the leader of Raft group 0 is")?;
         // A leader of group 0 that doesn't know the level can't name the release that has it, so it
@@ -138,10 +138,8 @@ impl Cluster<'_> {
             let why = found.next_level().unwrap_or_default();
             bail!("the cluster stays at level {level}: {why}");
         }
-        self.open(&node.address)?
-            .admin_call(AdminCall::Raise { to })?
-            .map(drop)
-            .map_err(|why| anyhow!(why))
+        self.open(&node.address)?.admin_call(AdminCall::Raise { to })??;
+        Ok(())
     }
 }
 

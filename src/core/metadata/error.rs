@@ -3,6 +3,7 @@
 use super::access::AccessFault;
 use super::setting::ConfigError;
 use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 
 /// Why a command was refused. The text is shown to users.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,12 +48,15 @@ pub enum CatalogError {
     #[error("The cluster has no controller at the moment. Try again.")]
     NoLeader,
     /// Another command has changed the layout in the meantime.
-    #[error("The nodes of the cluster were {} just now. Try again.", super::layout::OVERTAKEN)]
+    #[error("The nodes of the cluster were changed by somebody else just now. Try again.")]
     LayoutChanged,
     /// Not all nodes support the feature level that was asked for. Applying a command never returns
     /// this.
     #[error("{0}")]
     HeldUp(String),
+    /// Like `HeldUp`, and one of the nodes can't be reached.
+    #[error("{0}")]
+    NodeUnreachable(String),
     /// The layout is invalid or too large.
     #[error("{0}")]
     InvalidLayout(String),
@@ -74,6 +78,19 @@ pub enum CatalogError {
     /// The client is over its quota for partitions. Applying a command never returns this.
     #[error("The client's controller_mutation_rate is used up. Try again later.")]
     Throttled,
+}
+
+impl CatalogError {
+    /// This error as the answer to an admin call.
+    pub(crate) fn refusal(&self) -> AdminRefusal {
+        let code = match self {
+            CatalogError::NoLeader => RefusalCode::NoController,
+            CatalogError::LayoutChanged => RefusalCode::LayoutChanged,
+            CatalogError::NodeUnreachable(_) => RefusalCode::NodeUnreachable,
+            _ => RefusalCode::Other,
+        };
+        code.because(self.to_string())
+    }
 }
 
 impl From<ConfigError> for CatalogError {

@@ -7,6 +7,8 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use hutong_protocol::model::WITHOUT_EFFECT;
+
 /// The maximum number of settings of a topic, of a broker, or in one command.
 pub(crate) const SETTINGS_MAX: usize = 256;
 /// The maximum length of a setting's name.
@@ -158,9 +160,6 @@ pub(super) struct Setting {
     pub(super) rule: ValueRule,
     pub(super) documentation: &'static str,
 }
-
-/// The start of the documentation of settings that are accepted but have no effect.
-const WITHOUT_EFFECT: &str = "Accepted for compatibility, without effect";
 
 /// Makes a setting whose default is a text. [`Setting::about`] must add its documentation.
 pub(super) const fn text(name: &'static str, default: &'static str, rule: ValueRule) -> Setting {

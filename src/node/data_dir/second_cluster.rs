@@ -8,16 +8,13 @@ use std::path::Path;
 use anyhow::{Result, bail};
 
 use super::files::{read_if_there, replace_file};
-use hutong_core::shard::peers::founder::SECOND_CLUSTER;
 
 /// The file's name in the data directory. It has the reason for which the node has stopped.
 const NAME: &str = "second-cluster";
 
-/// Keeps the node from starting again, if `reason` says that it stops as a second cluster.
+/// Keeps the node from starting again, after it has stopped as a second cluster for this reason.
 pub(crate) fn note(data_dir: &Path, reason: &str) {
-    if reason.contains(SECOND_CLUSTER)
-        && let Err(error) = replace_file(data_dir, NAME, reason.as_bytes())
-    {
+    if let Err(error) = replace_file(data_dir, NAME, reason.as_bytes()) {
         let shown = data_dir.display();
         tracing::warn!("can't write {shown}/{NAME}, so don't start this node as it is: {error}");
     }

@@ -74,6 +74,8 @@ pub(crate) enum Milestone {
     Stopped,
     /// The shard can't continue.
     Fatal(String),
+    /// The shard can't continue, since this node has founded a second cluster.
+    SecondCluster(String),
 }
 
 /// The interface through which the driver runs a shard's core. Tests of the runtime have their own
@@ -138,6 +140,7 @@ pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl F
                 Output::Ready => tell(Milestone::Ready),
                 Output::Stopped => return tell(Milestone::Stopped),
                 Output::Fatal { reason } => return tell(Milestone::Fatal(reason)),
+                Output::SecondCluster { reason } => return tell(Milestone::SecondCluster(reason)),
                 Output::SendShard { to, message } => {
                     if let Err(reason) = send_mail(&io, to, message) {
                         return tell(Milestone::Fatal(reason));
@@ -266,7 +269,11 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
         Output::MeasureDisk => io.helper.send(FileJob::MeasureDisk, io.mailbox()),
         Output::ReadFiles { reply, group, question } => read_files(io, reply, group, question),
         Output::Log { level, line } => core_line(io.shard, level, &line),
-        Output::Ready | Output::Stopped | Output::Fatal { .. } | Output::SendShard { .. } => {}
+        Output::Ready
+        | Output::Stopped
+        | Output::Fatal { .. }
+        | Output::SecondCluster { .. }
+        | Output::SendShard { .. } => {}
     }
 }
 

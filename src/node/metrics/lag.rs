@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-use anyhow::{Error, Result};
+use anyhow::Result;
 
 use super::ask;
 use crate::mail::{Mailbox, ShardQuestion};
@@ -179,7 +179,7 @@ fn ask_node(
         let mut from = Some(0);
         while let Some(slot) = from {
             let question = AdminCall::Ends { group: *group, from: slot };
-            let part = EndsPart::decode(&connection.admin_call(question)?.map_err(Error::msg)?)?;
+            let part = EndsPart::decode(&connection.admin_call(question)??)?;
             from = part.next;
             // The caller may already have given up.
             tell.send(part.ends)?;

@@ -16,6 +16,7 @@ use hutong_core::shard::peers::wire::Request;
 use hutong_core::shard::peers::wire::admin_call::{self, AdminCall};
 use hutong_protocol::duplex::{self, FrameKind, Frames, Outstanding};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
+use hutong_protocol::model::refusal::AdminRefusal;
 use hutong_tls::client::{ClientStream, is_tls_record};
 pub use hutong_tls::dialer::Dialer;
 use hutong_tls::mistakes::{is_mistake, mistake};
@@ -98,7 +99,7 @@ impl NodeConnection {
     ///
     /// # Errors
     /// A message that names the address, if no valid answer arrives in time.
-    pub fn admin_call(&mut self, call: AdminCall) -> Result<std::result::Result<Vec<u8>, String>> {
+    pub fn admin_call(&mut self, call: AdminCall) -> Result<Result<Vec<u8>, AdminRefusal>> {
         let address = self.address.clone();
         let question = Request::AdminCall(call);
         let answer = self.ask(&question).map_err(|error| match is_timeout(&error) {

@@ -572,7 +572,8 @@ fn wait(
                 }
             }
             MainEvent::Shard(_, Milestone::Stopped) => running -= 1,
-            MainEvent::Shard(shard, Milestone::Fatal(reason)) => {
+            MainEvent::Shard(shard, Milestone::Fatal(reason)) => bail!("shard {shard}: {reason}"),
+            MainEvent::Shard(shard, Milestone::SecondCluster(reason)) => {
                 second_cluster::note(&config.data_dir, &reason);
                 bail!("shard {shard}: {reason}");
             }

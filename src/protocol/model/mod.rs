@@ -15,6 +15,7 @@
 //! - `json`: reads JSON from outside without overflowing the stack
 //! - `units`: durations and sizes as people write them
 //! - `words`: what is told about a mistake in such a text
+//! - `refusal`: the codes with which a node refuses a hello or an admin call
 //! - `release`: what nodes of different releases must know about each other
 //! - `codec`, `fields`: write and read the fields of journals and checkpoints
 
@@ -27,6 +28,7 @@ pub mod json;
 pub mod letters;
 pub mod moves;
 pub mod position;
+pub mod refusal;
 pub mod release;
 pub mod restore;
 pub mod schemas;
@@ -34,6 +36,10 @@ pub mod text;
 pub mod time;
 pub mod units;
 pub mod words;
+
+/// The start of the documentation of each setting that is accepted, but has no effect. Kafka's
+/// DescribeConfigs has no field for that fact, so these words carry it and must not change.
+pub const WITHOUT_EFFECT: &str = "Accepted for compatibility, without effect";
 
 /// The setting that makes a topic a mirror.
 pub const MIRROR_SOURCE: &str = "hutong.mirror.source";

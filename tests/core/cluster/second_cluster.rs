@@ -1,7 +1,6 @@
 //! Tests a node that founds a cluster while the nodes of another one with the same id still run.
 
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::founder::SECOND_CLUSTER;
 use hutong_core::shard::peers::wire::admin_call::LayoutChange;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
@@ -54,7 +53,7 @@ fn founders_with_new_disks_stop_when_they_meet_a_node_that_has_joined_their_firs
             cluster.run_ms(4000);
             for node in 0..founders {
                 assert!(!cluster.runs(node), "{:#?}", cluster.log_of(node));
-                cluster.assert_said(node, SECOND_CLUSTER);
+                cluster.assert_said(node, "This node has founded a second cluster");
                 cluster.assert_said(node, &format!("'hutong cluster remove {node}'"));
             }
             assert!(joined.into_iter().all(|node| cluster.runs(node)));

@@ -19,12 +19,10 @@ use super::spread::{Duty, MayMove};
 use super::weigh::{NARROW_GAP, WIDE_GAP};
 use super::{Layout, NodeState};
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, shard_of_group};
+use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 
 #[cfg(test)]
 pub(super) mod tests;
-
-/// Part of the error for a balance while the layout lacks a node's number of shards.
-pub const SHARDS_UNKNOWN: &str = "has not told its number of shards yet";
 
 impl Layout {
     /// The layout in which all shards have their share of replicas and leaders.
@@ -36,21 +34,22 @@ impl Layout {
         &self,
         is_up: impl Fn(NodeId) -> bool,
         loads: &Loads,
-    ) -> Result<Layout, String> {
+    ) -> Result<Layout, AdminRefusal> {
         if let Some(id) = self.staying().find(|id| !is_up(*id)) {
             return Err(format!(
                 "node {id} can't be reached, and a balance needs all nodes: start it, or remove it"
-            ));
+            )
+            .into());
         }
         // A node that is alone doesn't record its shards, and has nothing to move.
         let unknown = self.staying().find(|id| self.nodes[id].shards == 0);
         if let Some(id) = unknown
             && self.count_members() > 1
         {
-            return Err(format!(
-                "node {id} {SHARDS_UNKNOWN}: try again when 'hutong cluster status' shows a leader \
-                 for each Raft group"
-            ));
+            return Err(RefusalCode::ShardsUnknown.because(format!(
+                "node {id} has not told its number of shards yet: try again when 'hutong cluster \
+                 status' shows a leader for each Raft group"
+            )));
         }
         let mut next = self.next();
         next.relieve_disks(loads);

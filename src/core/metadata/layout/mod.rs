@@ -37,14 +37,6 @@ mod weigh;
 
 pub use removal::GroupState;
 
-/// Part of the error for removing a node twice. The CLI of every release matches this text.
-pub const BEING_REMOVED: &str = "is being removed already";
-/// Part of the error for forgetting a node that a group may still have as a member.
-pub const STILL_NEEDED: &str = "is still needed";
-/// Part of the error for a layout change that lost the race with another one. The CLI of every
-/// release matches this text.
-pub const OVERTAKEN: &str = "changed by somebody else";
-
 /// In the encoded list of nodes, takes the place of a node's state if the node was forgotten.
 const FORGOTTEN: u8 = 3;
 /// Added to a node's encoded state if its number of shards follows.

@@ -217,9 +217,11 @@ mod tests {
             for (id, (change, number)) in (100..).zip(changes) {
                 let node = layout.staying().nth(number % layout.count_members()).unwrap();
                 layout = match change {
-                    0 => Ok(join(&layout, id, name(number))),
-                    1 => layout.without_node(node, |_| true, |_| Default::default(), Loads::NONE),
-                    _ => layout.draining(node, layout.is_member(node), Loads::NONE),
+                    0 => Some(join(&layout, id, name(number))),
+                    1 => layout
+                        .without_node(node, |_| true, |_| Default::default(), Loads::NONE)
+                        .ok(),
+                    _ => layout.draining(node, layout.is_member(node), Loads::NONE).ok(),
                 }.unwrap_or(layout);
                 let mut apart = layout.clone();
                 apart.separate(&|_, _, _| true);

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use super::loads::Loads;
 use super::room::FULL_PERCENT;
-use super::{BEING_REMOVED, Layout, LayoutNode, NodeState, no_such};
+use super::{Layout, LayoutNode, NodeState, no_such};
 use hutong_protocol::limits::NODES_FORGOTTEN_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 
 /// How many topics an error names.
 const NAMED_MAX: usize = 3;
@@ -41,20 +42,22 @@ impl Layout {
         is_up: impl Fn(NodeId) -> bool,
         state_of: impl Fn(RaftGroupId) -> GroupState,
         loads: &Loads,
-    ) -> Result<Layout, String> {
+    ) -> Result<Layout, AdminRefusal> {
         let mut next = self.next();
         let node = next.nodes.get_mut(&id).ok_or_else(|| no_such(id))?;
         let was_leaving =
             std::mem::replace(&mut node.state, NodeState::Leaving) == NodeState::Leaving;
         if next.count_members() == 0 {
-            return Err(format!("node {id} is the last one: there is nothing to remove it from"));
+            let why = format!("node {id} is the last one: there is nothing to remove it from");
+            return Err(why.into());
         }
         if !was_leaving || !is_up(id) {
             next.give_up_lost(id, &is_up, state_of)?;
         }
         if was_leaving {
             let has_changed = next.groups != self.groups;
-            return has_changed.then_some(next).ok_or_else(|| format!("node {id} {BEING_REMOVED}"));
+            let why = format!("node {id} is being removed already");
+            return has_changed.then_some(next).ok_or(RefusalCode::BeingRemoved.because(why));
         }
         next.replace_everywhere(id, &is_up, loads)?;
         next.plan(self, loads, &|group, from, to| {
@@ -240,13 +243,17 @@ mod tests {
     fn a_majority_is_not_given_up() {
         let refused = three()
             .without_node(NodeId(3), |node| node != NodeId(2), none, Loads::NONE)
-            .unwrap_err();
+            .unwrap_err()
+            .why;
         assert!(refused.contains("group 0 would lie on node 1, 2"), "{refused}");
         // The dead node can be removed.
         three().without_node(NodeId(3), |node| node != NodeId(3), none, Loads::NONE).unwrap();
         let one = Layout::formed(1, &nodes(&[1]));
         assert!(
-            one.without_node(NodeId(1), |_| true, none, Loads::NONE).unwrap_err().contains("last")
+            one.without_node(NodeId(1), |_| true, none, Loads::NONE)
+                .unwrap_err()
+                .why
+                .contains("last")
         );
     }
 
@@ -265,7 +272,7 @@ mod tests {
                 false => GroupState::default(),
             };
             let refused =
-                layout.without_node(NodeId(3), is_up, topics_in, Loads::NONE).unwrap_err();
+                layout.without_node(NodeId(3), is_up, topics_in, Loads::NONE).unwrap_err().why;
             assert!(refused.starts_with(&format!("Raft group {alone} lies on node ")), "{refused}");
             assert!(refused.contains("that is no majority"), "{refused}");
             assert!(refused.contains("delete these (a, b, c and 2 more)"), "{refused}");
@@ -324,7 +331,7 @@ mod tests {
         let three = one.with_node(NodeId(8), "h", 9092, Loads::NONE).unwrap();
         let three = three.with_node(NodeId(9), "h", 9092, Loads::NONE).unwrap();
         let is_up = |node| node != NodeId(7);
-        let refused = three.without_node(NodeId(7), is_up, none, Loads::NONE).unwrap_err();
+        let refused = three.without_node(NodeId(7), is_up, none, Loads::NONE).unwrap_err().why;
         assert!(refused.contains("group 1 lies on node 7, of which 0"), "{refused}");
         assert!(refused.contains("can't be given up"), "{refused}");
     }

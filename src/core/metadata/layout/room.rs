@@ -178,7 +178,7 @@ mod tests {
         let remove =
             |layout: &Layout, loads: &Loads| layout.without_node(NodeId(1), |_| true, none, loads);
         disk(&mut loads, 4, 80, 0);
-        let refused = remove(&layout, &loads).unwrap_err();
+        let refused = remove(&layout, &loads).unwrap_err().why;
         assert!(refused.starts_with("node 4 has no room for the 81920 MiB"), "{refused}");
         let mut five = layout.with_node(NodeId(5), "h", 1, Loads::NONE).unwrap();
         five.groups[1..].clone_from_slice(&layout.groups[1..]);

@@ -95,8 +95,9 @@ impl ApiWork<'_> {
     }
 
     /// The runtime has answered a backup's question about files.
-    pub(crate) fn on_files_read(&mut self, reply: ReplyTo, result: &Result<Vec<u8>, String>) {
+    pub(crate) fn on_files_read(&mut self, reply: ReplyTo, result: Result<Vec<u8>, String>) {
         self.apis.backups.file_reads -= 1;
-        self.peers.answer(reply, |out| admin_call::put_answer(result, out));
+        let answer = result.map_err(Into::into);
+        self.peers.answer(reply, |out| admin_call::put_answer(&answer, out));
     }
 }

@@ -136,6 +136,9 @@ pub enum Output {
     Stopped,
     /// The shard can't continue. Log the reason and end the process.
     Fatal { reason: String },
+    /// This node has founded a second cluster. End the process as for `Fatal`, and keep the node
+    /// from starting again.
+    SecondCluster { reason: String },
 }
 
 /// A part of a response.

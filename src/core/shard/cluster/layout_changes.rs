@@ -3,15 +3,16 @@
 
 use std::collections::BTreeSet;
 
+use crate::metadata::layout::GroupState;
 use crate::metadata::layout::loads::Loads;
 use crate::metadata::layout::room::DiskUse;
-use crate::metadata::layout::{GroupState, STILL_NEEDED};
 use crate::metadata::{Layout, Topic};
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::state::Lifecycle;
 use crate::shard::cluster::Cluster;
 use crate::shard::peers::wire::admin_call::LayoutChange;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 
 impl Cluster {
     /// The layout after a change. `loads` are those of `loads_for_replicas`.
@@ -23,7 +24,7 @@ impl Cluster {
         change: &LayoutChange,
         loads: &Loads,
         state: Lifecycle,
-    ) -> Result<Layout, String> {
+    ) -> Result<Layout, AdminRefusal> {
         let next = self.planned(change, loads, |group| self.state_of(group, state))?;
         match change {
             LayoutChange::Forget { node } => self.check_left(*node)?,
@@ -42,7 +43,7 @@ impl Cluster {
         node: NodeId,
         loads: &Loads,
         state: Lifecycle,
-    ) -> Result<BTreeSet<String>, String> {
+    ) -> Result<BTreeSet<String>, AdminRefusal> {
         let emptied = |group| GroupState {
             voters: self.state_of(group, state).voters,
             ..GroupState::default()
@@ -57,12 +58,12 @@ impl Cluster {
         change: &LayoutChange,
         loads: &Loads,
         state_of: impl Fn(RaftGroupId) -> GroupState,
-    ) -> Result<Layout, String> {
+    ) -> Result<Layout, AdminRefusal> {
         let catalog = &self.control.catalog;
         let is_up = |node| self.view.is_up(node);
         let next = change.made_to(catalog.layout(), is_up, state_of, loads)?;
         catalog.check_targets_stay(&next)?;
-        self.all_led(catalog.layout(), next)
+        Ok(self.all_led(catalog.layout(), next)?)
     }
 
     /// Returns `next` if each group that loses a node in it has a leader. A leader is needed to
@@ -132,7 +133,7 @@ impl Cluster {
     /// Checks that the leader of each group has reported a list of members without `node`. A
     /// missing report proves nothing: if `node` is down and is the group's only replica, there is
     /// no leader to report that.
-    fn check_left(&self, node: NodeId) -> Result<(), String> {
+    fn check_left(&self, node: NodeId) -> Result<(), AdminRefusal> {
         let layout = self.control.catalog.layout();
         // Group 0 is checked last. A node leaves it after all others, so an error that names
         // another group is more useful.
@@ -144,10 +145,10 @@ impl Cluster {
                 _ if has_node == Some(true) => "has it as a member",
                 _ => "may have it as a member, and no leader has told otherwise",
             };
-            return Err(format!(
-                "node {node} {STILL_NEEDED}: Raft group {group} {why}. Start any node that 'hutong \
-                 cluster status' misses, and run 'hutong cluster remove {node}' again"
-            ));
+            return Err(RefusalCode::StillNeeded.because(format!(
+                "node {node} is still needed: Raft group {group} {why}. Start any node that \
+                 'hutong cluster status' misses, and run 'hutong cluster remove {node}' again"
+            )));
         }
         Ok(())
     }

@@ -90,7 +90,13 @@ impl Upgrade<'_> {
             return self.tell_risen(waiter, Err(CatalogError::NoLeader));
         }
         if let Some(why) = self.held_up(to) {
-            return self.tell_risen(waiter, Err(CatalogError::HeldUp(why)));
+            let nodes = self.control.catalog.layout().nodes.keys();
+            let mut others = nodes.filter(|node| **node != self.config.node);
+            let error = match others.all(|node| self.peers.program_of(*node).is_some()) {
+                true => CatalogError::HeldUp(why),
+                false => CatalogError::NodeUnreachable(why),
+            };
+            return self.tell_risen(waiter, Err(error));
         }
         self.mark_all(to, waiter, now);
     }

@@ -162,6 +162,7 @@ impl Controlling<'_> {
             Some(BalancerMove {
                 at: now.wallclock,
                 what: format!("the leader of Raft group {group}"),
+                is_partition: false,
                 way: format!("from node {from} to node {to}"),
                 why: overload.to_string(),
             })
@@ -190,6 +191,7 @@ impl Controlling<'_> {
             let made = BalancerMove {
                 at: now.wallclock,
                 what: BalancerMove::of_partition(&topic.name, partition),
+                is_partition: true,
                 way: format!("from Raft group {from} to group {to}"),
                 why: format!("it got {}, {cause}", rate_in_words(bytes_per_second)),
             };

@@ -14,12 +14,9 @@ use crate::shard::peers::refusal::{REFUSED_MAX, incompatible};
 use crate::shard::peers::wire::Request;
 use crate::shard::peers::{Founder, Peers};
 use hutong_protocol::model::ids::{ConnectionId, NodeId};
+use hutong_protocol::model::refusal::RefusalCode;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
-
-/// Part of the reason with which the founder of a second cluster stops. The node around the core
-/// recognizes the reason by these words.
-pub const SECOND_CLUSTER: &str = "This node has founded a second cluster";
 
 /// Whether this node has founded its cluster from an empty data directory, and the cluster was
 /// neither recovered nor restored since.
@@ -73,24 +70,22 @@ impl Peers {
             }
             founder.heard.insert(stranger);
         }
-        if let Request::Refuse(refusal @ Refusal { is_lost: true, .. }) = request {
+        if let Request::Refuse(refusal) = request
+            && refusal.code == RefusalCode::OtherDirectory
+        {
             self.on_refusal(stranger.node, refusal);
         }
         self.close(connection, now);
     }
 
-    /// The end of the reason with which this node stops, after the node `by` has refused it for its
-    /// data directory. It is empty unless this node is a founder.
+    /// The end of the reason with which a founder stops, after the node `by` has refused it for its
+    /// data directory.
     pub(super) fn how_to_replace(&self, by: NodeId) -> String {
-        let own = self.hello.node;
-        match self.founder {
-            None => String::new(),
-            Some(_) => format!(
-                ". {SECOND_CLUSTER} '{}', whose records the first one lacks. To replace it, put \
-                 its data directory away, start it with a new --node-id, --join and --peers, and \
-                 run 'hutong cluster remove {own}' and 'hutong cluster add' at node {by}",
-                self.hello.cluster_id
-            ),
-        }
+        format!(
+            ". This node has founded a second cluster '{}', whose records the first one lacks. To \
+             replace it, put its data directory away, start it with a new --node-id, --join and \
+             --peers, and run 'hutong cluster remove {}' and 'hutong cluster add' at node {by}",
+            self.hello.cluster_id, self.hello.node
+        )
     }
 }

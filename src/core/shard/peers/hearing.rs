@@ -124,6 +124,8 @@ pub enum PeerEvent {
     MustMark { level: FeatureLevel },
     /// The cluster knows this node by another data directory, which is lost. The node must stop.
     Lost { reason: String },
+    /// Like `Lost`, and this node has founded a second cluster with the same id since.
+    SecondCluster { reason: String },
     /// A connection was closed because it lacks the right for this action.
     Denied { connection: ConnectionId, action: String, why: String },
     /// A node that was logged as unreachable has passed the handshake again.

@@ -6,12 +6,14 @@
 
 use crate::metadata::legacy::UNNAMED_LEVEL;
 use crate::shard::boundary::endpoints::Endpoints;
+use crate::shard::peers::legacy;
 use crate::shard::peers::wire::fields::{
     NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, endpoints, nodes, put_endpoints,
     put_nodes, put_text,
 };
 use hutong_protocol::limits::{RACK_BYTES_MAX, SHARDS_MAX};
 use hutong_protocol::model::ids::{NodeId, ShardId};
+use hutong_protocol::model::refusal::RefusalCode;
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Release};
 
 /// The node id in the hello of an *admin client*: a tool, or a node that hasn't joined or hasn't
@@ -331,10 +333,9 @@ pub(super) mod tests {
 /// Why a node refuses to talk to another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
+    pub code: RefusalCode,
     /// The reason, for the log of both nodes.
     pub why: String,
-    /// Whether the reason is that the cluster knows the refused node by another data directory.
-    pub is_lost: bool,
     /// The newest version of the peer protocol that the refusing node speaks, or 0 if it
     /// doesn't tell.
     pub speaks: u16,
@@ -342,23 +343,24 @@ pub struct Refusal {
 
 impl From<String> for Refusal {
     fn from(why: String) -> Refusal {
-        Refusal { why, is_lost: false, speaks: PROTOCOL_VERSION }
+        Refusal { code: RefusalCode::Other, why, speaks: PROTOCOL_VERSION }
     }
 }
 
 impl Refusal {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        put_text(&self.why, out);
-        out.push(u8::from(self.is_lost));
+        put_text(&legacy::with_phrase(self.code, &self.why), out);
+        out.push(u8::from(self.code == RefusalCode::OtherDirectory));
         out.extend(self.speaks.to_le_bytes());
+        out.push(self.code as u8);
     }
 
     /// Reads a refusal. Nodes of other protocol versions may send nothing after the reason.
     pub(super) fn decode(reader: &mut PeerFields<'_>) -> Result<Refusal, NotUnderstood> {
-        Ok(Refusal {
-            why: reader.text()?,
-            is_lost: reader.u8().is_ok_and(|is_lost| is_lost == 1),
-            speaks: reader.u16().unwrap_or(0),
-        })
+        let why = reader.text()?;
+        let is_lost = reader.u8() == Ok(1);
+        let speaks = reader.u16().unwrap_or(0);
+        let code = if is_lost { RefusalCode::OtherDirectory } else { reader.refusal_code(&why) };
+        Ok(Refusal { code, why, speaks })
     }
 }

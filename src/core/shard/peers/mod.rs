@@ -24,6 +24,7 @@
 //! - `handshake`: checks who the other node is, and which protocol version both nodes speak
 //! - `trust`: the permission that each request needs
 //! - `refusal`: why two nodes refuse to work together
+//! - `legacy`: translates between the codes of refusals and the phrases of release 0.6.0
 //! - `founder`: lets a node find out that it has founded a second cluster
 //! - `speaking`: sends requests to other nodes
 //! - `hearing`: receives the requests and answers of other nodes
@@ -59,6 +60,7 @@ mod hearing;
 pub mod hello;
 pub mod kinds;
 mod layouts;
+mod legacy;
 pub mod link;
 pub mod refusal;
 mod relay;

@@ -7,6 +7,7 @@ use crate::shard::peers::link::RemoteShard;
 use crate::shard::peers::{ALIVE, PeerEvent, Peers};
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::refusal::RefusalCode;
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_protocol::model::time::Time;
 
@@ -15,10 +16,6 @@ pub use crate::shard::peers::hello::Refusal;
 /// How many reasons for refusals are remembered. The limit is needed because any process that
 /// connects may claim any node id.
 pub(super) const REFUSED_MAX: usize = 2 * NODES_MAX;
-
-/// Part of the text of the refusal that keeps a node from founding an existing cluster again. The
-/// refused node recognizes the refusal by these words.
-const FOUNDS_AGAIN: &str = "which was started as a founder of one with that id";
 
 /// Why nodes were refused, or have refused this one, since they were last connected.
 pub type Refused = BTreeSet<(NodeId, String)>;
@@ -175,11 +172,12 @@ impl Peers {
         }
         if self.is_founded_again_by(hello) {
             let why = format!(
-                "node {own} has a cluster '{}' without node {node}, {FOUNDS_AGAIN}. Check --peers \
-                 of both: a node that has never served waits to be added after its next start",
+                "node {own} has a cluster '{}' without node {node}, which was started as a founder \
+                 of one with that id. Check --peers of both: a node that has never served waits \
+                 to be added after its next start",
                 hello.cluster_id
             );
-            return Some(why.into());
+            return Some(Refusal { code: RefusalCode::FoundsAgain, ..why.into() });
         }
         if !self.members.contains(&node) {
             let why = format!(
@@ -210,7 +208,7 @@ impl Peers {
                      under a new id"
                 ),
             };
-            return Some(Refusal { is_lost: true, ..why.into() });
+            return Some(Refusal { code: RefusalCode::OtherDirectory, ..why.into() });
         }
         let twice = || {
             format!(
@@ -286,13 +284,20 @@ impl Peers {
     /// is out of date: it was away while this node replaced an earlier one. This node then
     /// continues.
     pub(super) fn end_if_lost(&mut self, by: NodeId, refusal: &Refusal) {
-        // If another node refuses this one for founding a cluster a second time, this node only
-        // stops if it has no cluster yet. Otherwise the refusing node may be the new one.
-        let must_not_found = refusal.why.contains(FOUNDS_AGAIN) && !self.has_cluster();
-        if must_not_found || (refusal.is_lost && !self.directories.contains_key(&by)) {
-            let cure = if refusal.is_lost { self.how_to_replace(by) } else { String::new() };
-            let reason = format!("node {by} refuses this one: {}{cure}", refusal.why);
-            self.events.push(PeerEvent::Lost { reason });
-        }
+        let reason = format!("node {by} refuses this one: {}", refusal.why);
+        let event = match refusal.code {
+            // If this node has a cluster, too, then the refusing node may be the new one.
+            RefusalCode::FoundsAgain if !self.has_cluster() => PeerEvent::Lost { reason },
+            RefusalCode::OtherDirectory if !self.directories.contains_key(&by) => {
+                match self.founder {
+                    Some(_) => {
+                        PeerEvent::SecondCluster { reason: reason + &self.how_to_replace(by) }
+                    }
+                    None => PeerEvent::Lost { reason },
+                }
+            }
+            _ => return,
+        };
+        self.events.push(event);
     }
 }

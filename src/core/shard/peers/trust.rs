@@ -81,7 +81,7 @@ impl Peers {
                 self.answer(reply, |out| hello::put_hello_answer(&refusal, out));
             }
             Request::AdminCall(_) => {
-                self.answer(reply, |out| admin_call::put_answer(&Err(why.clone()), out))
+                self.answer(reply, |out| admin_call::put_answer(&Err(why.clone().into()), out))
             }
             _ => {}
         }

@@ -1,16 +1,15 @@
 //! Routes *admin calls* of the peer protocol. They come from `hutong cluster`, from nodes that
 //! want to join, and from other nodes that collect metrics.
 
-use crate::metadata::Command;
+use crate::metadata::{CatalogError, Command};
 use crate::shard::Shard;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 use crate::shard::peers::wire::admin_call;
-use crate::shard::peers::wire::admin_call::{
-    AdminCall, LEFT, LayoutChange, NO_MAJORITY, REMOVALS_FROM,
-};
+use crate::shard::peers::wire::admin_call::{AdminCall, LayoutChange, REMOVALS_FROM};
 use crate::shard::peers::wire::loads::LoadsTold;
+use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 use hutong_protocol::model::release::PEER_PROTOCOL_OLDEST;
 use hutong_protocol::model::time::Now;
 use hutong_protocol::security::names::PeerSecurity;
@@ -22,16 +21,16 @@ impl Shard {
 
     fn take_admin_call(&mut self, call: AdminCall, reply: ReplyTo, now: Now) {
         let answer = match call {
-            AdminCall::Join { cluster_id, node, level } => {
-                Some(self.cluster_work().joining(&cluster_id, node, level))
-            }
+            AdminCall::Join { cluster_id, node, level } => Some(
+                self.cluster_work().joining(&cluster_id, node, level).map_err(AdminRefusal::from),
+            ),
             AdminCall::Raise { to } => {
                 self.upgrade().raise_level(to, CommandWaiter::AdminClient(reply), now.time);
                 None
             }
             AdminCall::Ends { group, from } => {
                 let part = self.ends(group, from).map(|part| part.encode());
-                Some(part.map_err(|_| format!("no Raft group {group} here")))
+                Some(part.map_err(|_| format!("no Raft group {group} here").into()))
             }
             AdminCall::Stats => Some(Ok(self.stats().encode())),
             AdminCall::SchemasPoint => Some(Ok(self.tell_backup(&call))),
@@ -43,23 +42,26 @@ impl Shard {
                 Some(Ok(self.tell_backup(&call)))
             }
             AdminCall::Files { group, question } => {
-                self.api_work().read_files(group, question, reply).err().map(Err)
+                self.api_work().read_files(group, question, reply).err().map(|why| Err(why.into()))
             }
 
-            AdminCall::Foreign { version } => Some(Err(format!(
+            AdminCall::Foreign { version } => Some(Err(RefusalCode::Other.because(format!(
                 "whoever asks speaks version {version} of the peer protocol, and node {} versions \
                  {PEER_PROTOCOL_OLDEST} to {PROTOCOL_VERSION}: take the same release as the node's",
                 self.config.node
-            ))),
+            )))),
             AdminCall::Change(_) | AdminCall::Loads | AdminCall::LostTopics { .. }
                 if self.cluster.has_left() =>
             {
-                Some(Err(format!("node {} {LEFT}", self.config.node)))
+                Some(Err(RefusalCode::HasLeft.because(format!(
+                    "node {} is being removed, and decides nothing any more: ask another node",
+                    self.config.node
+                ))))
             }
             AdminCall::Change(_) | AdminCall::Loads | AdminCall::LostTopics { .. }
                 if !self.cluster.control.has_catalog() =>
             {
-                Some(Err(self.cluster_work().starting()))
+                Some(Err(self.cluster_work().starting().into()))
             }
             AdminCall::Loads => {
                 let is_older = self.peers.is_admin_client_before(reply.connection, REMOVALS_FROM);
@@ -75,7 +77,10 @@ impl Shard {
             // An operator's change of the cluster is refused while the catalog has no majority. It
             // would otherwise be made whenever a majority is back, and nobody would be told.
             AdminCall::Change(_) if !self.cluster.leadership.can_decide(&self.groups) => {
-                Some(Err(NO_MAJORITY.into()))
+                let why = "the cluster can't be changed now: the nodes that run are no majority of \
+                           it. Nothing was changed; 'hutong cluster status' tells which nodes are \
+                           missing";
+                Some(Err(RefusalCode::NoMajority.because(why)))
             }
             AdminCall::Change(LayoutChange::Add { .. })
                 if self.cluster.control.catalog.access().authorizer
@@ -83,14 +88,14 @@ impl Shard {
             {
                 let why = "ACLs are on, so nodes must prove who they are: start this node with \
                            --peer-certificate, --peer-key and --peer-ca first";
-                Some(Err(why.into()))
+                Some(Err(RefusalCode::Other.because(why)))
             }
             AdminCall::Change(LayoutChange::Add { .. }) if !self.config.is_cluster_named => {
-                Some(Err(format!(
+                Some(Err(RefusalCode::Other.because(format!(
                     "node {} would found another cluster if it lost its disk: start it with \
                      --cluster-id {}, --join and --peers first",
                     self.config.node, self.config.cluster_id
-                )))
+                ))))
             }
             AdminCall::Change(change) => {
                 self.cluster.control.changes.note(|| format!("ask for a new layout: {change:?}"));
@@ -101,7 +106,7 @@ impl Shard {
                         self.propose(command, CommandWaiter::AdminClient(reply));
                         None
                     }
-                    Err(why) => Some(Err(why)),
+                    Err(refusal) => Some(Err(refusal)),
                 }
             }
         };
@@ -112,7 +117,7 @@ impl Shard {
 
     /// Sends an admin client the result of the change that it asked for.
     pub(crate) fn answer_admin_client(&mut self, reply: ReplyTo, done: &CommandDone) {
-        let answer = done.result.as_ref().map(|_| Vec::new()).map_err(|error| error.to_string());
+        let answer = done.result.as_ref().map(|_| Vec::new()).map_err(CatalogError::refusal);
         self.peers.answer(reply, |out| admin_call::put_answer(&answer, out));
     }
 }

@@ -90,7 +90,7 @@ impl Shard {
             }
             Input::FilesRead { reply, result } => {
                 self.storage_work().on_backup_read(reply, result.as_ref().err(), now);
-                self.api_work().on_files_read(reply, &result);
+                self.api_work().on_files_read(reply, result);
             }
             Input::LoginChecked { connection, verdict } => {
                 self.login(now).on_checked(connection, verdict)

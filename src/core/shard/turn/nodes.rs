@@ -280,6 +280,9 @@ impl Shard {
                 });
             }
             PeerEvent::Lost { reason } => self.outputs.push_back(Output::Fatal { reason }),
+            PeerEvent::SecondCluster { reason } => {
+                self.outputs.push_back(Output::SecondCluster { reason })
+            }
             PeerEvent::Back(node) => {
                 let line = format!("node {node} can be reached now");
                 self.outputs.push_back(Output::Log { level: LogLevel::Info, line });

@@ -88,7 +88,7 @@ fn balancer_moves(node_stats: &ByNode) -> Value {
     let mut moves = Vec::from_iter(told);
     moves.sort_by_key(|moved| Reverse(moved.at));
     let row = |moved: &BalancerMove| {
-        let BalancerMove { at, what, way, why } = moved;
+        let BalancerMove { at, what, way, why, .. } = moved;
         json!({ "at": at.0, "what": what, "way": way, "why": why })
     };
     moves.into_iter().map(row).collect()

@@ -154,7 +154,9 @@ impl Run {
                 world.ready(place)?;
             }
             Output::Stopped => world.running(place).expect("it takes a turn").stopped = true,
-            Output::Fatal { reason } => self.gives_up(place, &reason)?,
+            Output::Fatal { reason } | Output::SecondCluster { reason } => {
+                self.gives_up(place, &reason)?
+            }
             output => {
                 let Some(output) = self.hold_copy(place, output) else { return Ok(()) };
                 let carried = self.world.carry_to_disk(place, output);

@@ -11,11 +11,12 @@ use crate::kafka::{Reply, What};
 use crate::machine::{BASE_PORT, Host, Replica, holds};
 use crate::world::World;
 use hutong_core::metadata::layout::loads::Loads;
-use hutong_core::metadata::layout::{GroupState, NodeState, OVERTAKEN, STILL_NEEDED};
+use hutong_core::metadata::layout::{GroupState, NodeState};
 use hutong_core::metadata::{Catalog, Layout};
 use hutong_core::shard::peers::wire::admin_call::{self, LayoutChange};
 use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
+use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// A smaller cluster couldn't survive the loss of a node.
@@ -24,19 +25,22 @@ const MEMBERS_MIN: usize = 3;
 const GROUPS_MAX: usize = 8;
 /// If a request to remove a node got no response, it can't take effect any more after this time.
 const FORGOTTEN: u64 = 10 * SECOND;
-/// Parts of refusals that depend on the current situation and not on the layout.
-const PASSING: [&str; 13] = [
-    STILL_NEEDED,
-    admin_call::LEFT,
+/// The codes of refusals that depend on the current situation and not on the layout.
+const PASSING_CODES: [RefusalCode; 5] = [
+    RefusalCode::StillNeeded,
+    RefusalCode::HasLeft,
+    RefusalCode::NoMajority,
+    RefusalCode::NoController,
+    RefusalCode::LayoutChanged,
+];
+/// Parts of the reasons of such refusals that have no code of their own.
+const PASSING: [&str; 8] = [
     "can't be reached, so it can't stay",
     "which has a pinned partition",
-    admin_call::NO_MAJORITY,
     "can't be reached, so it can't lead",
     "can't be reached, and a balance needs all nodes",
     "doesn't know its cluster yet",
     "waits for the cluster to rise",
-    "has no controller at the moment",
-    OVERTAKEN,
     "that is no majority",
     "has no leader yet",
 ];
@@ -66,7 +70,7 @@ fn groups_in(layout: &Layout) -> impl Iterator<Item = RaftGroupId> {
 }
 
 /// The layout after a change, if all nodes are reachable.
-fn made_to(change: &LayoutChange, layout: &Layout) -> Result<Layout, String> {
+fn made_to(change: &LayoutChange, layout: &Layout) -> Result<Layout, AdminRefusal> {
     change.made_to(layout, |_| true, |_| GroupState::default(), Loads::NONE)
 }
 
@@ -399,11 +403,13 @@ impl World {
                 self.report.counts.changes += 1;
                 self.operations.made.push(change.clone());
             }
-            Err(why) => {
+            Err(refusal) => {
+                let why = &refusal.why;
                 let mut layouts = self.checks.consensus.layouts().iter();
                 let follows =
-                    |layout: &Layout| made_to(change, layout).is_err_and(|refusal| refusal == why);
-                let is_passing = PASSING.iter().any(|passing| why.contains(passing))
+                    |layout: &Layout| made_to(change, layout).is_err_and(|own| own == refusal);
+                let is_passing = PASSING_CODES.contains(&refusal.code)
+                    || PASSING.iter().any(|passing| why.contains(passing))
                     || why.contains("this node is out of date")
                         && self.now < self.hosts[node].outdated_until;
                 // A node that was disconnected may still follow an old layout.

@@ -249,12 +249,14 @@ impl Cluster {
                 let input = Input::FromShard { from: this.config.shard, message };
                 self.nodes[usize::from(to.0)].inputs.push_back(input);
             }
-            // The only fatal error that is neither the kit's nor the shard's mistake.
-            Output::Fatal { reason } if reason.contains("another data directory") => {
+            // A refusal is the only fatal error that is neither the kit's nor the shard's mistake.
+            Output::Fatal { reason } if !reason.contains("refuses this one") => {
+                panic!("node {node}: {reason}")
+            }
+            Output::Fatal { reason } | Output::SecondCluster { reason } => {
                 this.log.push(reason);
                 self.kill(node);
             }
-            Output::Fatal { reason } => panic!("node {node}: {reason}"),
             output => self.perform_on_disk(node, output),
         }
     }

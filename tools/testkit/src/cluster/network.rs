@@ -14,6 +14,7 @@ use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, LayoutChange}
 use hutong_protocol::duplex::{FrameKind, Frames, Serial, put};
 use hutong_protocol::kafka::frame::next_frame;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
+use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 
 /// The data that one node has sent to another one.
 #[derive(Clone, Copy, Default)]
@@ -72,13 +73,28 @@ impl Cluster {
         connection: ConnectionId,
         call: &AdminCall,
     ) -> Result<(), String> {
+        self.coded_admin_call_on(connection, call).map_err(|refusal| refusal.why)
+    }
+
+    /// The code with which a node refuses an admin call.
+    pub fn refusal_code(&mut self, node: usize, call: &AdminCall) -> RefusalCode {
+        let connection = self.new_connection(node);
+        self.coded_admin_call_on(connection, call).expect_err("it is refused").code
+    }
+
+    fn coded_admin_call_on(
+        &mut self,
+        connection: ConnectionId,
+        call: &AdminCall,
+    ) -> Result<(), AdminRefusal> {
+        let no_answer = || "no answer".to_string();
         let mut own = Vec::new();
         Request::Hello(Hello::of_admin_client("")).encode(&mut own);
         let greeting = self.ask_in_duplex(connection, Serial::default(), &own, 2000);
-        let greeting = hello_answer(&greeting.ok_or("no answer")?).expect("an answer");
+        let greeting = hello_answer(&greeting.ok_or_else(no_answer)?).expect("an answer");
         greeting.map_err(|refusal| refusal.why)?;
         let answer = self.ask_in_duplex(connection, Serial::new(1), &call.encode(), 2000);
-        admin_call::answer(&answer.ok_or("no answer")?).expect("an answer").map(drop)
+        admin_call::answer(&answer.ok_or_else(no_answer)?).expect("an answer").map(drop)
     }
 
     /// Sends a request of the peer protocol. Returns the answer if it comes within this time.

@@ -113,10 +113,11 @@ fn an_older_cluster_moves_nothing_until_it_is_balanced() {
 #[test]
 fn a_balance_needs_all_nodes_and_their_shards() {
     let layout = seen(&[2, 2, 2], true);
-    let refused = layout.balanced(|node| node != NodeId(2), Loads::NONE).unwrap_err();
+    let refused = layout.balanced(|node| node != NodeId(2), Loads::NONE).unwrap_err().why;
     assert!(refused.starts_with("node 2 can't be reached"), "{refused}");
     remove(&layout, 2).balanced(|node| node != NodeId(2), Loads::NONE).unwrap();
-    assert!(add(&layout, 4).balanced(|_| true, Loads::NONE).unwrap_err().contains(SHARDS_UNKNOWN));
+    let refused = add(&layout, 4).balanced(|_| true, Loads::NONE).unwrap_err();
+    assert_eq!(refused.code, RefusalCode::ShardsUnknown);
     assert_eq!(balanced(&formed(4, 1)).groups, formed(4, 1).groups);
     assert_eq!(formed(3, 3).with_shards(|node| (node.0 < 3).then_some(2), true), None);
 }

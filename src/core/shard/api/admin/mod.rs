@@ -513,7 +513,9 @@ pub fn error_code(error: &CatalogError) -> ErrorCode {
         CatalogError::LayoutChanged | CatalogError::InvalidLayout(_) => {
             ErrorCode::UNKNOWN_SERVER_ERROR
         }
-        CatalogError::HeldUp(_) => ErrorCode::INVALID_UPDATE_VERSION,
+        CatalogError::HeldUp(_) | CatalogError::NodeUnreachable(_) => {
+            ErrorCode::INVALID_UPDATE_VERSION
+        }
         CatalogError::InvalidReplicationFactor(_) => ErrorCode::INVALID_REPLICATION_FACTOR,
         CatalogError::InvalidConfig(_) => ErrorCode::INVALID_CONFIG,
         CatalogError::NoLeader => ErrorCode::NOT_CONTROLLER,

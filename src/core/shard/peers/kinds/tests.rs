@@ -18,6 +18,7 @@ use crate::shard::peers::wire::snapshot::{
 use crate::shard::peers::wire::{Reach, RelayRoute, Request};
 use hutong_protocol::model::ids::{FirstKey, NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
+use hutong_protocol::model::refusal::RefusalCode;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 
@@ -34,7 +35,7 @@ const OFFER: Offer =
 type Example = (Request<'static>, &'static str);
 
 fn about_nodes() -> Vec<Example> {
-    let refusal = Refusal { is_lost: true, ..Refusal::from("no".to_string()) };
+    let refusal = Refusal { code: RefusalCode::OtherDirectory, ..Refusal::from("no".to_string()) };
     let mark = CatalogMark { version: 5, access_version: 0xab };
     let route = RelayRoute { group: GROUP, origin: NodeId(3), onward: vec![NodeId(1)] };
     let gossip = Gossip {
@@ -64,7 +65,7 @@ fn about_nodes() -> Vec<Example> {
         (Request::Relay { route, request: &[3] }, "2a 06000000 03000000 0100 01000000 03"),
         (Request::Probe(&[0; 2]), "2b 0000"),
         (Request::Propose { command: b"cmd" }, "03 636d64"),
-        (Request::Refuse(Refusal { speaks: 11, ..refusal }), "06 0200 6e6f 01 0b00"),
+        (Request::Refuse(Refusal { speaks: 11, ..refusal }), "06 0200 6e6f 01 0b00 01"),
         (Request::Epoch { epoch: 1 << 40 }, "07 0000000000010000"),
         (Request::Layout, "08"),
         (Request::Mark { level: FeatureLevel(2) }, "0e 0200"),

@@ -15,23 +15,17 @@ use crate::metadata::layout::loads::Loads;
 use crate::metadata::{CatalogError, Layout};
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::files::FileQuestion;
+use crate::shard::peers::legacy;
 use crate::shard::peers::wire::fields::{
     NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text,
 };
 use crate::shard::peers::wire::loads::{self, put_loads};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::refusal::AdminRefusal;
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 
 /// The first bytes of each admin call.
 pub const MAGIC: &[u8; 8] = b"HUTONG\x7f\xfe";
-
-/// The refusal of a change while a node knows no leader of group 0. The command-line tool
-/// recognizes the refusal by this text.
-pub const NO_MAJORITY: &str = "the cluster can't be changed now: the nodes that run are no \
-    majority of it. Nothing was changed; 'hutong cluster status' tells which nodes are missing";
-
-/// Part of the text with which a node that is being removed, and has left group 0, refuses calls.
-pub const LEFT: &str = "is being removed, and decides nothing any more: ask another node";
 
 const JOIN: u8 = 1;
 const ADD: u8 = 2;
@@ -197,31 +191,35 @@ impl LayoutChange {
         is_up: impl Fn(NodeId) -> bool,
         state_of: impl Fn(RaftGroupId) -> GroupState,
         loads: &Loads,
-    ) -> Result<Layout, String> {
-        match self {
-            LayoutChange::Add { node, host, port } => layout.with_node(*node, host, *port, loads),
-            LayoutChange::Remove { node } => layout.without_node(*node, is_up, state_of, loads),
-            LayoutChange::CancelRemoval { node } => layout.keeping(*node, is_up, state_of, loads),
-            LayoutChange::Forget { node } => layout.forgetting(*node),
-            LayoutChange::Drain { node, drains } => layout.draining(*node, *drains, loads),
+    ) -> Result<Layout, AdminRefusal> {
+        Ok(match self {
+            LayoutChange::Add { node, host, port } => {
+                layout.with_node(*node, host, *port, loads)?
+            }
+            LayoutChange::Remove { node } => layout.without_node(*node, is_up, state_of, loads)?,
+            LayoutChange::CancelRemoval { node } => {
+                layout.keeping(*node, is_up, state_of, loads)?
+            }
+            LayoutChange::Forget { node } => layout.forgetting(*node)?,
+            LayoutChange::Drain { node, drains } => layout.draining(*node, *drains, loads)?,
             LayoutChange::Transfer { group, to } => match layout.preferring(*group, *to) {
                 Ok(_) if !is_up(*to) => {
                     Err(format!("node {to} can't be reached, so it can't lead Raft group {group}"))
                 }
                 next => next,
-            },
+            }?,
             LayoutChange::AddGroups { count, copies } => {
                 let copies = match copies {
                     0 => layout.copies_usual(),
                     copies => usize::from(*copies),
                 };
-                layout.with_groups(*count, copies, is_up)
+                layout.with_groups(*count, copies, is_up)?
             }
             LayoutChange::BalanceLoads { epoch, .. } if *epoch != layout.epoch => {
-                Err(CatalogError::LayoutChanged.to_string())
+                return Err(CatalogError::LayoutChanged.refusal());
             }
-            LayoutChange::BalanceLoads { loads, .. } => layout.balanced(is_up, loads),
-        }
+            LayoutChange::BalanceLoads { loads, .. } => layout.balanced(is_up, loads)?,
+        })
     }
 }
 
@@ -379,17 +377,17 @@ pub fn names(bytes: &[u8]) -> Result<BTreeSet<String>, NotUnderstood> {
     std::iter::from_fn(|| (!reader.rest.is_empty()).then(|| reader.text())).collect()
 }
 
-/// Appends the answer to an admin call: the requested data, which may be empty, or the reason for
-/// the refusal.
-pub(crate) fn put_answer(answer: &Result<Vec<u8>, String>, out: &mut Vec<u8>) {
+/// Appends the answer to an admin call: the requested data, which may be empty, or the refusal.
+pub(crate) fn put_answer(answer: &Result<Vec<u8>, AdminRefusal>, out: &mut Vec<u8>) {
     match answer {
         Ok(bytes) => {
             out.push(0);
             out.extend(bytes);
         }
-        Err(why) => {
+        Err(AdminRefusal { code, why }) => {
             out.push(1);
-            put_text(why, out);
+            put_text(&legacy::with_phrase(*code, why), out);
+            out.push(*code as u8);
         }
     }
 }
@@ -398,10 +396,14 @@ pub(crate) fn put_answer(answer: &Result<Vec<u8>, String>, out: &mut Vec<u8>) {
 ///
 /// # Errors
 /// If it is no valid answer.
-pub fn answer(payload: &[u8]) -> Result<Result<&[u8], String>, NotUnderstood> {
+pub fn answer(payload: &[u8]) -> Result<Result<&[u8], AdminRefusal>, NotUnderstood> {
     match payload.split_first().ok_or(NotUnderstood)? {
         (0, rest) => Ok(Ok(rest)),
-        (1, rest) => Ok(Err(PeerFields::new(rest).text()?)),
+        (1, rest) => {
+            let mut reader = PeerFields::new(rest);
+            let why = reader.text()?;
+            Ok(Err(reader.refusal_code(&why).because(why)))
+        }
         _ => Err(NotUnderstood),
     }
 }
@@ -412,6 +414,7 @@ mod tests {
     use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
     use crate::shard::peers::hello::tests::encoded;
     use hutong_protocol::model::ids::PartitionKey;
+    use hutong_protocol::model::refusal::RefusalCode;
 
     #[test]
     fn admin_calls_come_back_as_they_were_and_cuts_are_errors() {
@@ -515,6 +518,17 @@ mod tests {
     }
 
     #[test]
+    fn a_refusal_ends_with_its_code() {
+        let refusal = Err(RefusalCode::StillNeeded.because("is still needed"));
+        assert_eq!(encoded(|out| put_answer(&refusal, out)), b"\x01\x0f\0is still needed\x08");
+        for number in 0..=u8::MAX {
+            // A later release may send other codes, and more fields.
+            let refusal = answer(&[1, 1, 0, b'x', number, 7]).unwrap().unwrap_err();
+            assert_eq!(refusal.code as u8, if number <= 10 { number } else { 0 });
+        }
+    }
+
+    #[test]
     fn what_another_version_asks_is_known_for_that() {
         let version = PROTOCOL_VERSION + 1;
         let mut bytes = AdminCall::Foreign { version }.encode();
@@ -532,9 +546,9 @@ mod tests {
         let address =
             NodeAddress { node: NodeId(7), host: "h".into(), port: 9092, directory: 5 << 90 };
         let formed = Joining::Formed { formation, nodes: vec![address] };
-        for given in [Ok(formed.encode()), Err("no".to_string())] {
+        for given in [Ok(formed.encode()), Err("no".to_string().into())] {
             let bytes = encoded(|out| put_answer(&given, out));
-            assert_eq!(answer(&bytes), Ok(given.as_deref().map_err(String::clone)));
+            assert_eq!(answer(&bytes), Ok(given.as_deref().map_err(AdminRefusal::clone)));
         }
         for joining in [formed, Joining::NotYet("later".into())] {
             assert_eq!(Joining::decode(&joining.encode()), Ok(joining));

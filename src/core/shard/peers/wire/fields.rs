@@ -1,10 +1,12 @@
 //! The fields that many messages between nodes have, and the error for bytes that aren't a message.
 
 use crate::shard::boundary::endpoints::{Endpoint, Endpoints};
+use crate::shard::peers::legacy;
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::fields::{BadEnd, Fields};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
+use hutong_protocol::model::refusal::RefusalCode;
 use hutong_protocol::model::release::PEER_PROTOCOL;
 
 /// The newest version of the messages in `wire` and in `replica/wire`. Two nodes use the newest
@@ -73,6 +75,8 @@ pub(crate) trait PeerReads {
     fn group(&mut self) -> Result<RaftGroupId, NotUnderstood>;
     fn term(&mut self) -> Result<Term, NotUnderstood>;
     fn text(&mut self) -> Result<String, NotUnderstood>;
+    /// The code at the end of a refusal with the reason `why`. Release 0.6.0 sends none.
+    fn refusal_code(&mut self, why: &str) -> RefusalCode;
 }
 
 impl PeerReads for PeerFields<'_> {
@@ -90,5 +94,9 @@ impl PeerReads for PeerFields<'_> {
             return Err(NotUnderstood);
         }
         std::str::from_utf8(self.take(length)?).map(str::to_owned).map_err(|_| NotUnderstood)
+    }
+
+    fn refusal_code(&mut self, why: &str) -> RefusalCode {
+        self.u8().map_or_else(|_| legacy::code_of(why), RefusalCode::from_number)
     }
 }

@@ -1,5 +1,6 @@
 //! The statistics of a shard that the web UI of any node shows, and their encoding.
 
+use crate::shard::peers::legacy;
 use crate::shard::peers::wire::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
 use hutong_protocol::model::time::Wallclock;
 
@@ -10,14 +11,14 @@ pub const STAGES: [&str; 4] = ["queue", "flush", "commit", "total"];
 pub(crate) const BUCKETS: usize = 105;
 /// How many moves of the balancer a shard remembers.
 pub(crate) const BALANCER_MOVES_MAX: usize = 64;
-/// The first word of a move's description if a partition was moved. Only those name a topic.
-const PARTITION: &str = "partition";
 
 /// A leader or a partition that the balancer has moved, in words for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BalancerMove {
     pub at: Wallclock,
     pub what: String,
+    /// Whether a partition was moved, and no leader. Only then does `what` name a topic.
+    pub is_partition: bool,
     /// The source and the destination, such as "from node 1 to node 2".
     pub way: String,
     pub why: String,
@@ -26,13 +27,13 @@ pub struct BalancerMove {
 impl BalancerMove {
     /// The `what` of a partition's move.
     pub(crate) fn of_partition(topic: &str, partition: i32) -> String {
-        format!("{PARTITION} {partition} of topic {topic}")
+        format!("partition {partition} of topic {topic}")
     }
 
     /// Removes the topic's name from the description, if a partition was moved.
     pub fn hide_topic(&mut self) {
-        if self.what.starts_with(PARTITION) {
-            self.what = format!("a {PARTITION}");
+        if self.is_partition {
+            self.what = "a partition".into();
         }
     }
 }
@@ -97,10 +98,11 @@ impl ShardStats {
         let mut out = Vec::from_iter(self.numbers().flat_map(|number| number.to_le_bytes()));
         out.extend(self.bucket_problems.to_le_bytes());
         out.push(self.balancer_moves.len() as u8);
-        for BalancerMove { at, what, way, why } in &self.balancer_moves {
+        for BalancerMove { at, what, way, why, .. } in &self.balancer_moves {
             out.extend(at.0.to_le_bytes());
             [what, way, why].into_iter().for_each(|text| put_text(text, &mut out));
         }
+        out.extend(self.balancer_moves.iter().map(|moved| u8::from(moved.is_partition)));
         out
     }
 
@@ -120,10 +122,15 @@ impl ShardStats {
             let what = reader.text()?;
             stats.balancer_moves.push(BalancerMove {
                 at,
+                is_partition: legacy::is_partition_move(&what),
                 what,
                 way: reader.text()?,
                 why: reader.text()?,
             });
+        }
+        // Release 0.6.0 doesn't send these flags.
+        for (moved, flag) in stats.balancer_moves.iter_mut().zip(reader.rest) {
+            moved.is_partition = *flag != 0;
         }
         Ok(stats)
     }
@@ -141,14 +148,27 @@ mod tests {
 
     #[test]
     fn a_move_can_be_told_without_its_topic() {
-        let hidden = |what: String| {
+        let hidden = |what: String, is_partition| {
             let (way, why) = Default::default();
-            let mut moved = BalancerMove { at: Wallclock(7), what, way, why };
+            let mut moved = BalancerMove { at: Wallclock(7), what, is_partition, way, why };
             moved.hide_topic();
             moved.what
         };
-        assert_eq!(hidden(BalancerMove::of_partition("salaries", 3)), "a partition");
-        assert_eq!(hidden("the leader of group 2".into()), "the leader of group 2");
+        assert_eq!(hidden(BalancerMove::of_partition("salaries", 3), true), "a partition");
+        assert_eq!(hidden("the leader of group 2".into(), false), "the leader of group 2");
+    }
+
+    #[test]
+    fn the_moves_of_release_0_6_0_are_told_apart_without_flags() {
+        let moved = |what: &str, is_partition| {
+            let (way, why) = Default::default();
+            BalancerMove { at: Wallclock(7), what: what.into(), is_partition, way, why }
+        };
+        let balancer_moves =
+            vec![moved("partition 3 of topic t", true), moved("the leader of Raft group 2", false)];
+        let stats = ShardStats { balancer_moves, ..ShardStats::ZERO };
+        let bytes = stats.clone().encode();
+        assert_eq!(ShardStats::decode(&bytes[..bytes.len() - 2]), Ok(stats));
     }
 
     #[test]
@@ -156,11 +176,11 @@ mod tests {
         let mut stats = ShardStats::ZERO;
         stats.numbers().zip(1..).for_each(|(number, value)| *number = value);
         let [what, way, why] = ["leader", "away", "load"].map(String::from);
-        let moved = BalancerMove { at: Wallclock(7), what, way, why };
+        let moved = BalancerMove { at: Wallclock(7), what, is_partition: true, way, why };
         let stats = ShardStats { bucket_problems: 2, balancer_moves: vec![moved], ..stats };
         let bytes = stats.clone().encode();
         assert_eq!(ShardStats::decode(&bytes), Ok(stats));
-        for len in 0..bytes.len() {
+        for len in 0..bytes.len() - 1 {
             assert_eq!(ShardStats::decode(&bytes[..len]), Err(NotUnderstood), "{len}");
         }
     }
