@@ -42,6 +42,7 @@ mod races;
 mod racks;
 mod read_barrier;
 mod readiness;
+mod refusals;
 mod releases;
 mod second_cluster;
 mod segment_end;
