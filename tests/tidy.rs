@@ -120,7 +120,7 @@ fn the_core_is_plain_rust() {
 
 #[test]
 fn only_readers_of_old_data_name_a_level_below_the_floor() {
-    let mut old = Vec::from_iter((0..5).map(|level| format!("FeatureLevel({level})")));
+    let mut old = Vec::from_iter((0..6).map(|level| format!("FeatureLevel({level})")));
     old.push("FeatureLevel::FIRST".into());
     let mut broken = Vec::new();
     for file in sources().iter().filter(|file| file.path != "src/protocol/model/release.rs") {

@@ -130,7 +130,7 @@ part_shrink() {
 }
 
 part_upgrade_without_a_node() {
-    three_nodes --cluster-level 5
+    three_nodes --cluster-level 6
     await says "'hutong cluster upgrade'" cluster status
     cp said advice
     stop 3

@@ -88,7 +88,7 @@ fn a_late_node_without_peers_ends_no_cluster_that_serves_and_status_names_it() {
 #[test]
 fn a_late_founder_takes_the_level_and_the_groups_of_its_cluster() {
     let ports = [(); 3].map(|()| free_ports(1));
-    let flags = ["--groups", "2", "--cluster-level", "5", DOES_NOT_WAIT[0]];
+    let flags = ["--groups", "2", "--cluster-level", "6", DOES_NOT_WAIT[0]];
     let mut early = [0, 1].map(|at| Broker::member(at, &ports).with_flags(&flags));
     early.iter_mut().for_each(Broker::spawn);
     early.iter().for_each(|node| node.wait_for_line("hutong ready", PATIENCE));

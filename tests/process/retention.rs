@@ -64,15 +64,15 @@ fn retention_by_size_moves_the_log_start_and_frees_segments() {
 
 #[test]
 fn retention_by_age_lets_go_of_what_is_old_and_keeps_what_is_new() {
-    // At this level only timestamps count, so the test needn't wait for records to grow old.
-    let broker = Broker::small(1, &["--cluster-level", "5"]);
-    let mut client = broker.with_topic("aging", 1, &[("retention.ms", "3600000")]);
-    let two_hours_ago = now_ms() - 2 * 3_600_000;
+    let broker = Broker::small(1, &[]);
+    let mut client = broker.with_topic("aging", 1, &[("retention.ms", "1000")]);
+    // With this timestamp, records stay new however long the test takes.
+    let in_50_minutes = now_ms() + 50 * 60_000;
     for offset in 0..20 {
-        assert_eq!(client.produce("aging", 0, batch_at(b"old", two_hours_ago)), (0, offset));
+        assert_eq!(client.produce("aging", 0, batch_at(b"old", now_ms())), (0, offset));
     }
     for offset in 20..30 {
-        assert_eq!(client.produce("aging", 0, batch_at(b"new", now_ms())), (0, offset));
+        assert_eq!(client.produce("aging", 0, batch_at(b"new", in_50_minutes)), (0, offset));
     }
     wait_until("the log start moves", RETENTION_TIMEOUT, || client.offset("aging", 0, -2) >= 20);
     assert_eq!(client.offset("aging", 0, -2), 20);

@@ -86,12 +86,12 @@ fn an_idle_broker_stops_cleanly() {
 }
 
 #[test]
-fn a_cluster_level_below_5_is_refused_for_a_new_directory() {
+fn a_cluster_level_below_the_floor_is_refused_for_a_new_directory() {
     let dir = Scratch::new();
     let data = dir.path.join("data");
     let said =
-        refusal(serve(&data, free_ports(1), 1).args(["--no-pin", "--cluster-level", "4"]), 2);
-    assert!(["--cluster-level 4", "at least 5"].iter().all(|it| said.contains(it)), "{said}");
+        refusal(serve(&data, free_ports(1), 1).args(["--no-pin", "--cluster-level", "5"]), 2);
+    assert!(["--cluster-level 5", "at least 6"].iter().all(|it| said.contains(it)), "{said}");
     assert!(!data.exists());
 }
 

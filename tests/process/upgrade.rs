@@ -37,7 +37,7 @@ fn raise_level(bootstrap: &str) {
 
 #[test]
 fn the_level_rises_while_the_leader_of_group_0_is_moved() {
-    let nodes = Nodes::start(3, &["--cluster-level", "5"]);
+    let nodes = Nodes::start(3, &["--cluster-level", "6"]);
     let all = nodes.bootstrap();
     std::thread::scope(|scope| {
         for node in ["2", "3"] {
@@ -54,17 +54,17 @@ fn the_level_rises_while_the_leader_of_group_0_is_moved() {
 
 #[test]
 fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_there() {
-    let mut nodes = Nodes::start(3, &["--cluster-level", "5"]);
+    let mut nodes = Nodes::start(3, &["--cluster-level", "6"]);
     let all = nodes.bootstrap();
     let running = start_load(&all, &format!("--partitions 3 --rate 2000 {PERSISTENT}"));
     wait_for_records(&running, RECORDS);
     // The previous release must still be able to open the data directory.
     for node in &nodes.all {
         let facts = facts(&node.data_dir());
-        assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(3), &Value::from(5)));
+        assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(3), &Value::from(6)));
     }
     let said = ask(&all, "cluster status").said();
-    assert!(said.contains("level 5\n") && said.contains("'hutong cluster upgrade'"), "{said}");
+    assert!(said.contains("level 6\n") && said.contains("'hutong cluster upgrade'"), "{said}");
 
     nodes.all[2].kill();
     ask(&all, "cluster upgrade").expect(1, "node 3 can't be reached");
@@ -97,7 +97,7 @@ fn old_data_stays_unmarked_and_unserved_until_all_nodes_run() {
     nodes[..2].iter_mut().for_each(Broker::spawn);
     for node in &nodes[..2] {
         wait_until("the missing node is named", LONG_PATIENCE, || {
-            node.said().lines().any(|line| line.contains("node 3") && line.contains("level 5"))
+            node.said().lines().any(|line| line.contains("node 3") && line.contains("level 6"))
         });
     }
     for node in &nodes[..2] {
@@ -108,7 +108,7 @@ fn old_data_stays_unmarked_and_unserved_until_all_nodes_run() {
     nodes[2].spawn();
     for node in &nodes {
         node.wait_for_line("hutong ready", LONG_PATIENCE);
-        assert_eq!(facts(&node.data_dir())["level"], 5);
+        assert_eq!(facts(&node.data_dir())["level"], 6);
     }
     check(&nodes[0].address(), "ff60e78/three.json.gz");
 }

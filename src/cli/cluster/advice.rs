@@ -27,7 +27,7 @@ const BROKERS_MANY: usize = 400;
 const REPLICAS_USUAL: usize = 3;
 
 /// What an operator can do about a queue that holds records back.
-pub(super) const QUEUE_CURE: &str = "start their consumers, or delete the share groups that nobody \
+const QUEUE_CURE: &str = "start their consumers, or delete the share groups that nobody \
                                      needs with 'hutong group delete'";
 
 /// How a topic is spread over Raft groups.
@@ -89,7 +89,7 @@ impl Cluster<'_> {
     fn of_queues(&self, found: &ClusterState) -> Option<String> {
         // Listing the groups of a cluster with a failing node could keep the status waiting.
         let is_well = found.nodes.iter().all(|node| node.problem.is_none());
-        if !is_well || found.level < Some(FeatureLevel::SAFE_DEFAULTS) {
+        if !is_well || found.level < Some(FeatureLevel::FLOOR) {
             return None;
         }
         let all = subscriptions(&mut self.client().ok()?, |_| true).ok()?;
@@ -139,7 +139,7 @@ impl Cluster<'_> {
 }
 
 /// A share group with its topic, for a list of queues.
-pub(super) fn queue_name(queue: &SubscribedQueues) -> String {
+fn queue_name(queue: &SubscribedQueues) -> String {
     format!("{} in topic {}", printable(&queue.group), printable(&queue.topic))
 }
 

@@ -20,7 +20,7 @@ const GROWTH_MAX: Duration = Duration::from_secs(30);
 /// The loads that a node knows.
 pub(super) fn ask(node: &mut NodeConnection) -> anyhow::Result<LoadsTold> {
     let answer = node.admin_call(AdminCall::Loads)??;
-    let told = LoadsTold::decode(&answer, node.hello.version);
+    let told = LoadsTold::decode(&answer);
     told.with_context(|| format!("{} says nonsense", node.address()))
 }
 

@@ -15,7 +15,7 @@ use crate::progress::ProgressLine;
 use crate::topic::delete::delete_for_good;
 use hutong_client::connection::Endpoint;
 use hutong_core::metadata::layout::NodeState;
-use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, LayoutChange, REMOVALS_FROM};
+use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, LayoutChange};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::refusal::RefusalCode;
 use hutong_protocol::model::text::printable;
@@ -142,17 +142,9 @@ impl Cluster<'_> {
     fn forget(&self, node: NodeId, found: &ClusterState) -> anyhow::Result<Option<String>> {
         let known = found.layout.as_ref().and_then(|layout| layout.nodes.get(&node));
         let is_cancelled = known.is_some_and(|known| known.state != NodeState::Leaving);
-        // A node of release 0.5.0 forgets any node that it is asked to.
-        let mut programs = found.nodes.iter().filter_map(|node| node.program.as_ref());
-        let is_checked = programs.all(|program| program.protocol >= REMOVALS_FROM);
         let left = found.replicas_on(node.0 as i32).count();
-        if left > 0 && !(is_cancelled && is_checked) {
+        if left > 0 && !is_cancelled {
             return Ok(Some(format!("it is still in {left} of the Raft groups")));
-        }
-        if let Some(group) = found.leaderless().first().filter(|_| !is_checked) {
-            return Ok(Some(format!(
-                "Raft group {group} has no leader, and may still need the node"
-            )));
         }
         let passing = [RefusalCode::StillNeeded, RefusalCode::LayoutChanged];
         match self.change(LayoutChange::Forget { node }) {

@@ -1,19 +1,11 @@
 //! `hutong cluster upgrade`: raises the level of a cluster whose nodes have all been upgraded.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context, bail};
 use clap::Args;
 
-use super::advice::{QUEUE_CURE, queue_name};
 use super::change::{Cluster, PAUSE, repeated};
-use super::found::{ClusterState, list};
-use crate::complain;
+use super::found::ClusterState;
 use crate::output::print;
-use hutong_client::queue::holding::{
-    SubscribedQueues, retention_ms, subscriptions, waits_by_default,
-};
-use hutong_client::topic::settings::settings;
 use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_protocol::model::refusal::RefusalCode;
 use hutong_protocol::model::release::FeatureLevel;
@@ -84,41 +76,7 @@ impl Cluster<'_> {
         print(&format!(
             "the cluster is at level {to} now: its nodes can't go back to a release before {}\n",
             to.release()
-        ))?;
-        if level < FeatureLevel::SAFE_DEFAULTS && to >= FeatureLevel::SAFE_DEFAULTS {
-            match self.neglected_queues() {
-                Ok(names) if names.is_empty() => {}
-                Ok(names) => print(&format!(
-                    "retention waits for queues from now on, and these will hold records back, \
-                     since they have no consumer or are far behind: {}; {QUEUE_CURE}\n",
-                    list(&names)
-                ))?,
-                Err(why) => complain(&format!(
-                    "retention waits for queues from now on, so look for unused ones with 'hutong \
-                     group list': {why:#}"
-                )),
-            }
-        }
-        Ok(())
-    }
-
-    /// The queues for which retention begins to wait, and that don't keep up with their topics.
-    fn neglected_queues(&self) -> anyhow::Result<Vec<String>> {
-        let mut client = self.client()?;
-        let all = subscriptions(&mut client, |_| true)?;
-        let topics = BTreeSet::from_iter(all.iter().map(|queue| queue.topic.clone()));
-        let topics = settings(&mut client, &Vec::from_iter(topics))?;
-        let is_neglected = |queue: &&SubscribedQueues| {
-            let is_left = !queue.has_members || queue.state.lost > 0;
-            match topics.get(&queue.topic) {
-                Some(Some(own)) => {
-                    let is_late = |ms: i64| is_left || queue.state.age_ms > ms / 2;
-                    waits_by_default(own) && retention_ms(own).is_some_and(is_late)
-                }
-                _ => is_left,
-            }
-        };
-        Ok(all.iter().filter(is_neglected).map(queue_name).collect())
+        ))
     }
 
     /// Asks the leader of group 0 to raise the cluster's feature level to `to`.

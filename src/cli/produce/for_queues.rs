@@ -51,7 +51,6 @@ pub fn check_delay(args: &ProduceArgs, cluster: &mut Cluster) -> Result<()> {
     let ms = delay.as_millis() as i64;
     let topic = &args.topic;
     let cure = format!("'hutong topic alter {topic} --config hutong.delay.max.ms={ms}', or more");
-    // Only a cluster from level 6 on has -1. In an older one, some node may ignore the header.
     let limit = number(&set, "hutong.delay.max.ms");
     if limit != Some(-1) {
         ensure!(limit >= Some(ms), "--delay needs a setting: {cure}");

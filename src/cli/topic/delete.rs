@@ -89,9 +89,6 @@ pub fn way_back(name: &str, fate: Option<TopicFate>, is_purged: bool) -> String 
             let time = time.unwrap_or_else(|| format!("{ms}ms"));
             format!(": 'hutong topic undelete {name}' brings it back within {time}")
         }
-        Some(TopicFate::NoTrash) if !is_purged => {
-            " for good: the cluster only gets a trash with 'hutong cluster upgrade'".to_owned()
-        }
         Some(TopicFate::Gone) if !is_purged => " for good, as hutong.trash.ms says".to_owned(),
         _ => " for good".to_owned(),
     }

@@ -26,7 +26,7 @@ const ANY_SHARD: ShardId = ShardId(BROKERS_PER_NODE as u16 - 1);
 #[command(
     about = "Move partitions to other Raft groups, or change their replication factor",
     long_about = "Move partitions to other Raft groups, or change their replication factor. This \
-                  needs a Hutong cluster at level 5.\n\n\
+                  needs a Hutong cluster.\n\n\
                   Each partition is copied while its clients go on. They then see a change of \
                   leader. Offsets stay the same. 'hutong cluster balance' chooses the moves by \
                   itself, and 'hutong topic moves' shows them. A partition that is moved to a \

@@ -5,18 +5,14 @@
 
 use anyhow::Result;
 
-use super::survey::with_memory;
 use crate::cluster::{Cluster, text};
 use crate::settings::{Described, Of, SOURCE_TOPIC, value_of, values};
 use hutong_protocol::model::MIRRORED_DEFAULTS;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// What the target gives to topics without a retention of their own.
 pub(super) struct Defaults {
     /// The settings of the target's brokers. It is empty if the user may not read them.
     of_brokers: Vec<Described>,
-    /// Whether the target's topics can have the settings in [`MIRRORED_DEFAULTS`].
-    can_inherit: bool,
 }
 
 /// Whether a topic inherits the setting with this name unless it has its own value.
@@ -31,14 +27,10 @@ pub(super) fn is_default(name: &str) -> bool {
 
 impl Defaults {
     pub(super) fn read(target: &mut Cluster) -> Result<Defaults> {
-        let (_, memory) = with_memory(target, Some(&[]))?;
         let id = target.controller_id()?.to_string();
         let names = ["log.retention.ms", "log.retention.bytes"];
         let told = values(target, &[Of::Broker(&id)], Some(&names))?.remove(&id);
-        Ok(Defaults {
-            of_brokers: told.and_then(Result::ok).unwrap_or_default(),
-            can_inherit: memory.is_some_and(|memory| memory.level >= FeatureLevel::SAFE_DEFAULTS),
-        })
+        Ok(Defaults { of_brokers: told.and_then(Result::ok).unwrap_or_default() })
     }
 
     /// Rewrites the settings of a source's topic, so that its copy gets the same retention from
@@ -55,11 +47,9 @@ impl Defaults {
                 }
                 let differs =
                     setting.value.as_deref() != value_of(&self.of_brokers, &format!("log.{name}"));
-                if differs && self.can_inherit {
+                if differs {
                     default.value = setting.value.clone();
                     default.config_source = SOURCE_TOPIC;
-                } else if differs {
-                    setting.config_source = SOURCE_TOPIC;
                 }
             }
             // A copy gets its default before it loses a value of its own.

@@ -207,7 +207,7 @@ pub fn check_target(target: &mut Cluster) -> Result<()> {
     let (_, memory) = with_memory(target, Some(&[])).context("can't ask the target")?;
     let checked = match memory {
         Some(memory) => memory.level.check_floor(),
-        None => Err("--bootstrap must name a Hutong cluster of release 0.5.0 or later".into()),
+        None => Err("--bootstrap must name a Hutong cluster of release 0.6.0 or later".into()),
     };
     checked.map_err(|why| UsageError(format!("the target takes no mirrors: {why}")).into())
 }

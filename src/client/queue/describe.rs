@@ -180,7 +180,7 @@ pub fn alter_starts(cluster: &mut Cluster, id: &str, starts: &Committed) -> Resu
     send_starts(cluster, id, starts, AlterShareGroupOffsetsRequest::default())
 }
 
-/// Like [`alter_starts`], but Hutong from level 6 on changes nothing if the group has a
+/// Like [`alter_starts`], but Hutong changes nothing if the group has a
 /// `share.auto.offset.reset`.
 pub fn offer_starts(cluster: &mut Cluster, id: &str, starts: &Committed) -> Result<()> {
     let request = AlterShareGroupOffsetsRequest::default();

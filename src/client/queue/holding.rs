@@ -22,7 +22,6 @@ const AUTO: &str = "auto";
 pub struct SubscribedQueues {
     pub group: String,
     pub topic: String,
-    pub has_members: bool,
     /// The sum over the partitions whose leaders have answered.
     pub state: QueueState,
 }
@@ -43,7 +42,6 @@ pub fn subscriptions(
         all.extend(sums.into_iter().map(|(topic, state)| SubscribedQueues {
             group: group.id.clone(),
             topic: topic.to_owned(),
-            has_members: group.has_members(),
             state,
         }));
     }
@@ -64,16 +62,7 @@ pub(crate) fn size_waits(settings: &[Described]) -> bool {
 
 /// Whether the retention by age of a topic with these settings waits for its queues.
 pub fn age_waits(settings: &[Described]) -> bool {
-    size_waits(settings) || waits_unasked(settings, value_of(settings, RETENTION_QUEUES))
-}
-
-/// Whether a topic with these settings leaves it to the default of level 6 that its retention by
-/// age waits for its queues. The cluster may still be below that level.
-pub fn waits_by_default(settings: &[Described]) -> bool {
-    waits_unasked(settings, own_value(settings, RETENTION_QUEUES).or(Some(AUTO)))
-}
-
-/// With `auto`, only a retention by age waits that the topic inherits.
-fn waits_unasked(settings: &[Described], way: Option<&str>) -> bool {
-    way == Some(AUTO) && own_value(settings, "retention.ms").is_none()
+    // With `auto`, only a retention by age waits that the topic inherits.
+    let is_auto = value_of(settings, RETENTION_QUEUES) == Some(AUTO);
+    size_waits(settings) || is_auto && own_value(settings, "retention.ms").is_none()
 }

@@ -67,7 +67,6 @@ pub(super) fn in_words(range: &JobRange, list: &JobList) -> String {
         JobFate::Letter(Some(topic)) => format!("goes to {topic}"),
         JobFate::Letter(None) => "gets a dead letter".to_owned(),
         JobFate::Stays => "stays in its topic".to_owned(),
-        JobFate::Dropped => "is dropped".to_owned(),
     };
     let unless = if deliveries + 1 >= max { "if that fails" } else { "if it keeps failing" };
     format!("offset {first} {failed}, is tried again {when}, and then {fate} {unless}")

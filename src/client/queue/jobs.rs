@@ -178,7 +178,7 @@ pub fn jobs<T>(
     let all = || lists.iter().map(|(_, list)| list);
     let letter_topic = |list: &JobList| match &list.fate {
         JobFate::Letter(topic) => topic.clone(),
-        JobFate::Dropped | JobFate::Stays => None,
+        JobFate::Stays => None,
     };
     Ok(Jobs {
         first: first.collect(),

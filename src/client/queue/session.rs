@@ -20,8 +20,8 @@ use crate::group::coordinator::group_id;
 use hutong_protocol::kafka::fetch::next_session_epoch;
 use hutong_protocol::kafka::record_batch::batches;
 use hutong_protocol::kafka::share::{
-    ACKNOWLEDGE_KEY, CLOSING_EPOCH, FETCH_KEY, FROM_START_TAG, Flags, OPENING_EPOCH, Verdict,
-    add_flags, without_lock_duration,
+    ACKNOWLEDGE_KEY, CLOSING_EPOCH, FETCH_KEY, Flags, OPENING_EPOCH, Verdict, add_flags,
+    without_lock_duration,
 };
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
 use hutong_protocol::model::ids::TopicId;
@@ -46,9 +46,6 @@ pub struct ShareSession {
     partitions: (TopicId, Vec<i32>),
     /// How long the broker keeps the records of the last fetch locked for this member.
     pub lock: Duration,
-    /// Whether a share group that hasn't read a partition yet should begin at its first record,
-    /// unless the group's settings say where. Kafka ignores this.
-    pub from_start: bool,
     /// Whether the broker has answered a request to renew locks on this connection.
     pub has_renewed: bool,
 }
@@ -71,7 +68,6 @@ impl ShareSession {
             epoch: OPENING_EPOCH,
             partitions: (TopicId([0; 16]), Vec::new()),
             lock: Duration::ZERO,
-            from_start: false,
             has_renewed: false,
         }
     }
@@ -143,9 +139,6 @@ impl ShareSession {
             request.topics.push(topic.with_partitions(named));
         }
         request.share_session_epoch = self.take_epoch();
-        if self.from_start {
-            request.unknown_tagged_fields.insert(FROM_START_TAG, Bytes::new());
-        }
         // Acquire mode 1 makes the record limit strict. Without it, Kafka would lock a whole batch
         // even if a single record is asked for.
         let strict = |body: &mut _| {

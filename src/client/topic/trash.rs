@@ -103,11 +103,7 @@ pub fn trash(cluster: &mut Cluster) -> Result<Trash> {
 /// The topics in the trash, oldest deletion first. It fails if the cluster has no trash.
 pub fn deleted(cluster: &mut Cluster) -> Result<Vec<DeletedTopic>> {
     let Trash { is_on, topics } = trash(cluster)?;
-    ensure!(
-        is_on,
-        "this cluster keeps no deleted topics: Hutong does from feature level 6 on, to which \
-         'hutong cluster upgrade' raises it"
-    );
+    ensure!(is_on, "this cluster keeps no deleted topics");
     Ok(topics)
 }
 

@@ -76,14 +76,14 @@ pub enum GroupRecord {
         offsets: Vec<(FirstKey, i64)>,
     },
     /// The group has begun to read topics. This changes nothing for a topic that it already reads,
-    /// or if the group doesn't exist. From feature level 6 on.
+    /// or if the group doesn't exist.
     TopicsBegun {
         /// The consumer group.
         group: String,
         /// The key of each topic's partition 0, and how many partitions the topic has.
         topics: Vec<(FirstKey, i32)>,
     },
-    /// The group no longer reads topics, or some of their new partitions. From feature level 6 on.
+    /// The group no longer reads topics, or some of their new partitions.
     TopicsEnded {
         /// The consumer group.
         group: String,

@@ -39,8 +39,7 @@ pub use topics::{ReadTopic, ReadTopics};
 /// The format of a store without staged offsets. Releases without transactions know no other.
 const PLAIN: u8 = 1;
 const WITH_STAGED: u8 = 2;
-/// The format of a store that records which topics a group reads. It isn't written below feature
-/// level 6.
+/// The format of a store that records which topics a group reads.
 const WITH_TOPICS: u8 = 3;
 
 /// About how much memory a group takes without its id and offsets.

@@ -1,6 +1,7 @@
 //! The tag by which a file says which cluster has written it.
 
 use crate::journal::format::checksum;
+use crate::metadata::legacy;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The checksum of a cluster's id. It stays the same when the cluster is restored from a backup.
@@ -18,7 +19,7 @@ impl ClusterTag {
 
     /// The tag for new files of a data directory that is marked for this level.
     pub fn to_write(cluster_id: &str, marked: FeatureLevel) -> ClusterTag {
-        match marked >= FeatureLevel::FILE_OWNERS {
+        match legacy::names_file_owners(marked) {
             true => ClusterTag::of(cluster_id),
             false => ClusterTag::NONE,
         }

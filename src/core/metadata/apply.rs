@@ -12,10 +12,10 @@ use super::command::{Command, Down, OWN_PRODUCER_IDS, PRODUCER_IDS_PER_BLOCK_MAX
 use super::layout::Layout;
 use super::move_target::MoveTarget;
 use super::placement::{PartitionPlacement, place};
-use super::schemas::{check_registry_shape, check_schemas_level};
+use super::schemas::check_registry_shape;
 use super::setting::ConfigChange;
 use super::topic_config::TopicConfig;
-use super::trash::refusals::{check_level, check_unlocked};
+use super::trash::refusals::check_unlocked;
 use super::{Applied, CatalogError, legacy, name};
 use hutong_protocol::limits::{MOVES_MAX, PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
@@ -383,7 +383,6 @@ impl Catalog {
         };
         let layout = layout.map_err(CatalogError::InvalidReplicationFactor)?;
         let candidates = self.groups_of(layout.as_ref().unwrap_or(&self.layout), copies, down);
-        check_schemas_level(config.keys(), self.level)?;
         let config = TopicConfig::from_map(config, self.for_all_topics())?;
         let count = partitions as usize;
         check_registry_shape(name, count, &config)?;
@@ -523,9 +522,6 @@ impl Catalog {
         replace_all: bool,
     ) -> Result<TopicConfig, CatalogError> {
         let topic = self.checked_topic(id)?;
-        check_level(changes, self.level)?;
-        let set = changes.iter().filter(|(_, change)| *change != ConfigChange::Delete);
-        check_schemas_level(set.map(|(name, _)| name), self.level)?;
         let next = topic.config.changed(changes, replace_all, self.for_all_topics())?;
         topic.check_registry_settings(&next)?;
         Ok(self.keep_letter_settings(topic, next, changes, replace_all)?)
@@ -536,7 +532,6 @@ impl Catalog {
         changes: &[(String, ConfigChange)],
         replace_all: bool,
     ) -> Result<BrokerConfig, CatalogError> {
-        check_level(changes, self.level)?;
         let config = self.broker_config.changed(changes, replace_all, self.level)?;
         Ok(self.following_options(config, &BTreeSet::new()))
     }

@@ -11,7 +11,6 @@ use super::catalog::Catalog;
 use hutong_protocol::limits::{NODES_MAX, PARTITIONS_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
 use hutong_protocol::model::ids::{NodeId, PartitionKey, ShardId, node_and_shard_of};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// A list of at least one broker. The first one should lead.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +84,7 @@ impl Catalog {
         let fits = !all.is_empty()
             && all.is_sorted_by(|(one, _), (next, _)| one < next)
             && all.iter().all(|(key, _)| exists(*key))
-            && catalog.level >= FeatureLevel::ASSIGNMENTS;
+            && super::legacy::has_assignments(catalog.level);
         if !fits {
             return Err(DecodeError::Inconsistent("no commands lead to its assignments".into()));
         }

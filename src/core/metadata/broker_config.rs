@@ -22,7 +22,7 @@ use super::topic_settings::{
 use super::transaction_config::{
     ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
 };
-use super::trash::settings::{TRASH_MS, TRASH_SETTINGS};
+use super::trash::settings::TRASH_SETTINGS;
 use super::without_effect::OF_BROKERS;
 use crate::metadata::bucket_config::{BUCKET_SETTINGS, BucketConfig, TIERING_DEFAULTS};
 use hutong_protocol::limits::{
@@ -46,8 +46,6 @@ const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 /// The largest `offsets.retention.minutes`, which stands for no limit. Tools that write a value
 /// back only accept Kafka's range, so -1 can't stand for no limit.
 const OFFSETS_STAY: i64 = i32::MAX as i64;
-/// Kafka's default of `offsets.retention.minutes`. It holds below `FeatureLevel::SAFE_DEFAULTS`.
-const OFFSETS_WEEK: i64 = 7 * 24 * 60;
 const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
 const FETCH_SESSION_SLOTS: &str = "max.incremental.fetch.session.cache.slots";
 /// The setting that keeps retention from deleting anything.
@@ -66,17 +64,10 @@ const PER_TOPIC: ValueRule = ValueRule::ReadOnly { why: "Set it for each topic i
 
 /// The settings that brokers have at this feature level.
 fn at(level: FeatureLevel) -> Tables<'static> {
-    if level < FeatureLevel::FLOOR {
-        legacy::settings::of_brokers(level)
-    } else if level < FeatureLevel::TRASH {
-        &TABLES[1..]
-    } else {
-        TABLES
-    }
+    if level < FeatureLevel::FLOOR { legacy::settings::of_brokers(level) } else { TABLES }
 }
 
-/// The tables of broker settings. If several tables have a setting, the earliest counts. The table
-/// at index 0 needs [`FeatureLevel::TRASH`].
+/// The tables of broker settings. If several tables have a setting, the earliest counts.
 pub(super) const TABLES: Tables<'static> = &[
     TRASH_SETTINGS,
     ALL_DEFAULT_SIZES,
@@ -119,14 +110,14 @@ pub(super) const DISK_SETTINGS: &[Setting] = &[int(JOURNALS_PER_NODE, 0, 0).abou
 )];
 
 /// The settings for the number of replicas.
-const REPLICA_SETTINGS: &[Setting] = &[boolean(EXACT_FACTOR, false).about(
+pub(super) const REPLICA_SETTINGS: &[Setting] = &[boolean(EXACT_FACTOR, false).about(
     "Whether a new topic with replication factor 2 gets two replicas, and so stops when either \
      stops. Otherwise it gets three if there are three nodes. It is true by default in a cluster \
      that was formed below level 5.",
 )];
 
 /// The settings for a cluster that grows.
-const GROWTH_SETTINGS: &[Setting] = &[boolean(ADDS_GROUPS, true).about(
+pub(super) const GROWTH_SETTINGS: &[Setting] = &[boolean(ADDS_GROUPS, true).about(
     "Whether the cluster adds Raft groups when it gets more nodes or shards. It adds none while a \
      node runs with --groups.",
 )];
@@ -183,8 +174,7 @@ pub(super) const BROKER_SETTINGS: &[Setting] = &[
          (upgrade), back (downgrade), or both.",
     ),
     int(OFFSETS_RETENTION, OFFSETS_STAY, 1).about(
-        "How long a consumer group without members keeps its offsets. The default means no limit. \
-         Below level 6 the default is a week, as in Kafka.",
+        "How long a consumer group without members keeps its offsets. The default means no limit.",
     ),
     fact(BROKER_ID, ConfigKind::Int, "The number of this broker: one shard of one node."),
     fact(LISTENERS, ConfigKind::String, "Where clients reach this broker."),
@@ -324,7 +314,7 @@ impl BrokerConfig {
         let mut kept = self.raw.clone();
         kept.retain(|name, _| !replace_all || self.is_from_options(name));
         let mut config = self.with_changes(&kept, changes, level)?;
-        if level >= FeatureLevel::SAFE_DEFAULTS {
+        if legacy::has_origins(level) {
             config.origins.note(changes, SettingOrigin::Command);
         }
         Ok(config)
@@ -369,13 +359,9 @@ impl BrokerConfig {
         Ok(config)
     }
 
-    /// For how long idle consumer groups keep their offsets at this feature level. `None` if there
-    /// is no limit.
-    pub fn offsets_retention_ms(&self, level: FeatureLevel) -> Option<i64> {
-        let has_week =
-            level < FeatureLevel::SAFE_DEFAULTS && !self.raw.contains_key(OFFSETS_RETENTION);
-        let minutes =
-            if has_week { OFFSETS_WEEK } else { self.consumer_groups.offsets_retention_minutes };
+    /// For how long idle consumer groups keep their offsets. `None` if there is no limit.
+    pub fn offsets_retention_ms(&self) -> Option<i64> {
+        let minutes = self.consumer_groups.offsets_retention_minutes;
         (minutes != OFFSETS_STAY).then_some(minutes * 60_000)
     }
 
@@ -439,15 +425,6 @@ impl BrokerConfig {
             .filter(|name| seen.insert(*name))
             .filter_map(|name| find(TABLES, name).ok())
             .filter(|setting| setting.has_effect() || self.raw.contains_key(setting.name))
-            .map(|setting| match setting.name {
-                OFFSETS_RETENTION if facts.has_old_defaults => {
-                    Setting { default: DefaultValue::Number(OFFSETS_WEEK), ..*setting }
-                }
-                TRASH_MS if facts.has_old_defaults => {
-                    Setting { default: DefaultValue::Number(0), ..*setting }
-                }
-                _ => *setting,
-            })
             .map(|setting| {
                 let mut described = setting.describe(self.raw.get(setting.name));
                 if !setting.has_effect() {

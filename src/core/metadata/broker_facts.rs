@@ -34,8 +34,6 @@ pub struct BrokerFacts {
     pub coordinators: u32,
     /// The fewest replicas of any group that keeps offsets and transactions.
     pub replicas_of_coordinators: usize,
-    /// Whether the cluster's feature level is below `FeatureLevel::SAFE_DEFAULTS`.
-    pub has_old_defaults: bool,
 }
 
 const TOPIC_REPLICAS: &str = "default.replication.factor";

@@ -102,7 +102,7 @@ pub enum Command {
         /// started.
         replace_all: bool,
     },
-    /// Records the cluster settings that a node was started with. From feature level 6 on.
+    /// Records the cluster settings that a node was started with.
     NoteOptions {
         /// The node.
         node: NodeId,

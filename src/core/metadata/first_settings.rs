@@ -10,7 +10,6 @@ use super::keeping::Keeping;
 use super::origins::SettingOrigin;
 use super::other_names;
 use super::setting::{ConfigChange, ConfigError, Setting, find};
-use super::trash::settings::is_of_trash;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -58,40 +57,17 @@ impl Catalog {
     /// command is needed, or the catalog would refuse it.
     pub(crate) fn offer(&self, node: NodeId, options: &FirstSettings) -> Option<Offer> {
         let config = &self.broker_config;
-        let (command, next) = if self.level >= FeatureLevel::SAFE_DEFAULTS {
-            if config.origins.has_options(node, options) {
-                return None;
-            }
-            self.check_options(node, options).ok()?;
-            let command = Command::NoteOptions { node, options: options.clone() };
-            (command, self.with_options(node, options))
-        } else {
-            let (next, changes) =
-                config.clone().with_fitting(self.safe_changes(options), self.level);
-            if changes.is_empty() {
-                return None;
-            }
-            (Command::AlterBrokerConfig { changes, replace_all: false }, next)
-        };
+        if config.origins.has_options(node, options) {
+            return None;
+        }
+        self.check_options(node, options).ok()?;
+        let command = Command::NoteOptions { node, options: options.clone() };
+        let next = self.with_options(node, options);
         let keeps_more = TABLES.iter().copied().flatten().any(|setting| {
             let keeping = Keeping::of(setting.name).filter(|way| *way != Keeping::Deadline);
             keeping.is_some_and(|way| !way.covers(&config.value(setting), &next.value(setting)))
         });
         Some(Offer { command, keeps_more })
-    }
-
-    /// The changes that options may make below feature level 6, where the catalog doesn't know who
-    /// has set a value. An option may fill a setting that has no value, or replace a value that
-    /// keeps less data.
-    fn safe_changes(&self, options: &FirstSettings) -> Vec<(String, ConfigChange)> {
-        let is_safe = |(setting, value): &(&Setting, String)| {
-            self.broker_config.raw.get(setting.name).is_none_or(|present| {
-                let replaces = |way: Keeping| way.may_replace(value, present);
-                value != present && Keeping::of(setting.name).is_some_and(replaces)
-            })
-        };
-        let safe = each(options).filter(is_safe);
-        safe.map(|(setting, value)| (setting.name.to_owned(), ConfigChange::Set(value))).collect()
     }
 
     /// The warnings for a node once the catalog has its options. There is one for each option that
@@ -134,10 +110,6 @@ impl Catalog {
         let differs = |node: &NodeId| given.get(node).is_none_or(|other| other != value);
         let others = Vec::from_iter(self.layout.staying().filter(differs).map(|id| id.to_string()));
         match config.origins.of(setting.name) {
-            _ if self.level < FeatureLevel::TRASH && is_of_trash(setting.name) => {
-                ", since that needs level 6: run 'hutong cluster upgrade'".to_owned()
-            }
-            _ if self.level < FeatureLevel::SAFE_DEFAULTS => format!(": {SET}"),
             SettingOrigin::Command => format!(", since a command has set it: {SET}, and {UNSET}"),
             SettingOrigin::Unknown if config.raw.contains_key(setting.name) => {
                 format!(", since a command may have set it: {SET}, and {UNSET}")

@@ -31,7 +31,6 @@ use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::letters::{
     AND_MORE, CHOSEN, GROUP, HIDDEN, OVERRIDES, PREFIX, SOURCES, TOPICS,
 };
-use hutong_protocol::model::release::FeatureLevel;
 
 /// A generated name with a number uses at most this many characters of the share group's id, and as
 /// many of the source topic's name.
@@ -219,7 +218,7 @@ impl Catalog {
         let needed = [&*source.name].into_iter().chain(source.letter_sources());
         let needed = needed.filter(|name| topic.letter_sources().all(|listed| listed != *name));
         let unlisted = Vec::from_iter(needed).join(",");
-        if unlisted.is_empty() || self.level < FeatureLevel::SAFE_DEFAULTS {
+        if unlisted.is_empty() {
             return Some(Destination::Topic(topic));
         }
         let bytes = topic.config.raw.get(SOURCES).map_or(0, String::len) + unlisted.len();
@@ -241,20 +240,18 @@ impl Catalog {
     }
 
     /// The read-only setting of a share group that lists its automatic topics.
-    pub(crate) fn describe_letter_topics(&self, share_group: &str) -> Option<DescribedConfig> {
-        (self.level >= FeatureLevel::SAFE_DEFAULTS).then(|| {
-            let mut names = Vec::new();
-            let mut bytes = 0;
-            for topic in self.automatic_topics(share_group) {
-                bytes += topic.name.len() + 1;
-                if bytes > LONG_VALUE_BYTES_MAX {
-                    names.push(AND_MORE);
-                    break;
-                }
-                names.push(&topic.name);
+    pub(crate) fn describe_letter_topics(&self, share_group: &str) -> DescribedConfig {
+        let mut names = Vec::new();
+        let mut bytes = 0;
+        for topic in self.automatic_topics(share_group) {
+            bytes += topic.name.len() + 1;
+            if bytes > LONG_VALUE_BYTES_MAX {
+                names.push(AND_MORE);
+                break;
             }
-            DescribedConfig { value: names.join(","), ..TOPICS_SETTING.describe(None) }
-        })
+            names.push(&topic.name);
+        }
+        DescribedConfig { value: names.join(","), ..TOPICS_SETTING.describe(None) }
     }
 
     /// The name and the settings of a new automatic topic.

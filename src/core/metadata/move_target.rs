@@ -13,14 +13,15 @@ use super::placement::PartitionPlacement;
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, TopicId};
-use hutong_protocol::model::release::FeatureLevel;
+
+mod legacy;
 
 /// Where a partition is asked to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MoveTarget {
     Group(RaftGroupId),
     /// A group on exactly these nodes. The first of them should lead it, if possible on `shard`.
-    /// Below `FeatureLevel::ASSIGNMENTS`, this is used in place of `Brokers`.
+    /// Only commands of earlier releases have this in place of `Brokers`.
     Nodes {
         nodes: Vec<NodeId>,
         shard: ShardId,
@@ -117,27 +118,9 @@ impl<'a> GroupChoice<'a> {
         Ok((group, None))
     }
 
-    fn on_nodes(&self, nodes: &[NodeId], shard: ShardId) -> Result<Resolved, String> {
-        let layout = &*self.layout;
-        layout.check_holders(nodes)?;
-        let has_leader = |group: RaftGroupId| layout.holders(group)[0] == nodes[0];
-        let best = self.groups_on(nodes).min_by_key(|group| {
-            let has_shard = layout.leading_shard(*group) == Some((nodes[0], shard));
-            (!has_leader(*group), !has_shard, self.rank(*group))
-        });
-        if let Some(group) = best.filter(|group| has_leader(*group)) {
-            return Ok((group, None));
-        }
-        match layout.with_group_on(nodes) {
-            Ok(next) => Ok((RaftGroupId(layout.groups.len() as u32), Some(next))),
-            Err(why) => best.map(|group| (group, None)).ok_or(why),
-        }
-    }
-
     fn on_brokers(&self, assignment: &Assignment) -> Result<Resolved, String> {
-        if self.catalog.level < FeatureLevel::ASSIGNMENTS {
-            let level = FeatureLevel::ASSIGNMENTS;
-            return Err(format!("This needs cluster level {level}: run 'hutong cluster upgrade'."));
+        if !super::legacy::has_assignments(self.catalog.level) {
+            return Err("The cluster's level keeps no lists of brokers.".to_owned());
         }
         let layout = &*self.layout;
         let nodes = assignment.nodes();

@@ -17,7 +17,6 @@ use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::moves::{Cancellation, Stay};
 use hutong_protocol::model::position::{LogIndex, Term};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// A move that has begun, and is neither finished nor cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -401,7 +400,7 @@ impl Catalog {
         let fits = is_sorted
             && moved.into_iter().all(|(first, key, at)| catalog.restore_moved(first, key, at))
             && unfinished.into_iter().all(|moving| catalog.restore_move(moving));
-        match fits && catalog.knows_moves() && catalog.level >= FeatureLevel::FLOOR {
+        match fits && catalog.knows_moves() && super::legacy::has_moves(catalog.level) {
             true => Ok(catalog),
             false => Err(DecodeError::Inconsistent("no commands lead to its moves".to_owned())),
         }

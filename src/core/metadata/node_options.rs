@@ -1,8 +1,8 @@
 //! Decides which value of a broker setting the nodes' options lead to.
 //!
-//! A node's *options* are the cluster settings that it was started with. From feature level 6 on,
-//! the catalog stores those of each node, until the node reports others or is removed. So a node
-//! that is down still counts. The first of these rules that applies decides:
+//! A node's *options* are the cluster settings that it was started with. The catalog stores those
+//! of each node, until the node reports others or is removed. So a node that is down still counts.
+//! The first of these rules that applies decides:
 //!
 //! 1. A value that a command has set stays.
 //! 2. A value of unknown origin is only replaced by an option that keeps at least as much data, or
@@ -25,7 +25,6 @@ use super::setting::{ConfigChange, Setting, find};
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, read_list};
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::release::FeatureLevel;
 
 impl Catalog {
     /// Reads the origins of the broker settings. `rest` reads the catalog from the bytes that
@@ -52,7 +51,7 @@ impl Catalog {
             });
         let known: Option<_> = known.collect();
         let origins = known.map(|known| Origins { known, options: options.into_iter().collect() });
-        let is_allowed = are_valid && catalog.level >= FeatureLevel::SAFE_DEFAULTS;
+        let is_allowed = are_valid && super::legacy::has_origins(catalog.level);
         let Some(origins) = origins.filter(|origins| is_allowed && !origins.is_empty()) else {
             return Err(DecodeError::Inconsistent("its settings can't have these origins".into()));
         };
@@ -66,9 +65,6 @@ impl Catalog {
         node: NodeId,
         options: &FirstSettings,
     ) -> Result<(), CatalogError> {
-        if self.level < FeatureLevel::SAFE_DEFAULTS {
-            return Err(CatalogError::HeldUp("This needs level 6 of the cluster.".into()));
-        }
         if !self.layout.staying().any(|staying| staying == node) {
             return Err(CatalogError::LayoutChanged);
         }

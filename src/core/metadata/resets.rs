@@ -128,7 +128,7 @@ impl Catalog {
         // The client didn't ask for the resets. So a record counts as lost even if a restore or a
         // clock jump delays its deletion for a while.
         let rules @ [before, after] = [before, after].map(|Rules { config, is_held }| {
-            let rules = RetentionRules::new(topic, config, self.level, *is_held);
+            let rules = RetentionRules::new(topic, config, *is_held);
             RetentionRules { has_deadline: true, ..rules }
         });
         if after.drops_finished && !before.drops_finished {

@@ -8,7 +8,6 @@ use super::command::Command;
 use super::topic_config::TopicConfig;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_option};
 use hutong_protocol::model::ids::TopicId;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// How retention treats a topic. The default keeps all records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +42,7 @@ pub(crate) enum QueueProtection {
 impl Catalog {
     /// The rules by which retention treats a topic now.
     pub(crate) fn retention_rules(&self, topic: &Topic) -> RetentionRules {
-        RetentionRules::new(topic, &topic.config, self.level, self.broker_config.holds_retention)
+        RetentionRules::new(topic, &topic.config, self.broker_config.holds_retention)
     }
 
     /// A copy of the catalog with these changes of settings applied, from which the resulting
@@ -101,12 +100,7 @@ impl Catalog {
 
 impl RetentionRules {
     /// The rules of a topic if it has these settings. `is_held` is `hutong.retention.hold`.
-    pub fn new(
-        topic: &Topic,
-        config: &TopicConfig,
-        level: FeatureLevel,
-        is_held: bool,
-    ) -> RetentionRules {
+    pub fn new(topic: &Topic, config: &TopicConfig, is_held: bool) -> RetentionRules {
         // Dead letters may contain values that must be erased by a deadline, and nothing may delay
         // that.
         let has_deadline = topic.erases_letters(config);
@@ -120,7 +114,7 @@ impl RetentionRules {
         };
         let waiting = match config.keeps_unfinished {
             true => QueueProtection::All,
-            false if config.age_waits_for_queues(level) => QueueProtection::Age,
+            false if config.age_waits_for_queues() => QueueProtection::Age,
             false => QueueProtection::None,
         };
         RetentionRules {

@@ -6,13 +6,11 @@ use std::collections::BTreeMap;
 use super::catalog::{Catalog, Topic};
 use super::command::{Command, Down};
 use super::error::CatalogError;
-use super::schema_settings::is_of_schemas;
 use super::topic_config::TopicConfig;
 use super::topic_settings::{CLEANUP_POLICY, COMPACT, DELETE_RETENTION_MS};
-use super::{Compaction, DecodeError};
+use super::{Compaction, DecodeError, legacy};
 use hutong_protocol::model::codec::Reader;
 use hutong_protocol::model::ids::TopicId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::schemas::{REGISTRY_MARK, SCHEMAS_TOPIC};
 
 impl Topic {
@@ -78,35 +76,12 @@ pub(super) fn check_registry_shape(
     }))
 }
 
-/// Refuses a setting about schemas below the feature level that has it. The error says how to
-/// upgrade, instead of calling the setting unknown.
-pub(super) fn check_schemas_level<'a>(
-    mut names: impl Iterator<Item = &'a String>,
-    level: FeatureLevel,
-) -> Result<(), CatalogError> {
-    match names.find(|name| level < FeatureLevel::SCHEMAS && is_of_schemas(name)) {
-        None => Ok(()),
-        Some(name) => Err(CatalogError::InvalidConfig(format!(
-            "Configuration {name} needs level {} of the cluster: raise it with 'hutong cluster \
-             upgrade'",
-            FeatureLevel::SCHEMAS
-        ))),
-    }
-}
-
 impl Catalog {
     /// The command that makes the registry's topic.
     ///
     /// # Errors
     /// Why the registry can't have a new topic, and what to do about it.
     pub(crate) fn registry_creation(&self, id: TopicId, down: Down) -> Result<Command, String> {
-        if self.level < FeatureLevel::SCHEMAS {
-            return Err(format!(
-                "the schema registry needs level {} of the cluster: raise it with 'hutong cluster \
-                 upgrade'",
-                FeatureLevel::SCHEMAS
-            ));
-        }
         // A new topic would give out the schema ids of the deleted one again.
         if self.trash.iter().any(|trashed| *trashed.topic.name == *SCHEMAS_TOPIC) {
             return Err(format!(
@@ -145,7 +120,7 @@ impl Catalog {
 
     /// Counts one restore of the cluster. Like [`Catalog::pass`], it bypasses the commands.
     pub(crate) fn count_restore(&mut self) {
-        if self.level >= FeatureLevel::SCHEMAS {
+        if legacy::counts_restores(self.level) {
             self.restores = self.restores.saturating_add(1);
         }
     }
@@ -158,7 +133,7 @@ impl Catalog {
         let mut reader = Reader::new(bytes);
         let restores = reader.u32()?;
         let mut catalog = rest(reader.rest)?;
-        if restores == 0 || catalog.level < FeatureLevel::SCHEMAS {
+        if restores == 0 || !legacy::counts_restores(catalog.level) {
             let why = "it has a place for restores, but can count none";
             return Err(DecodeError::Inconsistent(why.to_owned()));
         }

@@ -289,7 +289,7 @@ impl TopicConfig {
         // Removing `hutong.mirror.source` promotes a mirror's copy, which can't be undone. So keep
         // the setting if a request merely leaves it out.
         if let Some(source) = self.mirror_source()
-            && all.level >= FeatureLevel::SAFE_DEFAULTS
+            && super::legacy::keeps_mirror_source(all.level)
             && changes.iter().all(|(name, _)| name != MIRROR_SOURCE)
         {
             raw.insert(MIRROR_SOURCE.to_owned(), source.clone());
@@ -303,10 +303,8 @@ impl TopicConfig {
     /// Whether the topic's retention by age spares the records that its share groups haven't
     /// finished, although no setting asks for that. This only holds for an inherited
     /// `retention.ms`. One that is set on the topic is a user's decision about these very records.
-    pub fn age_waits_for_queues(&self, level: FeatureLevel) -> bool {
-        level >= FeatureLevel::SAFE_DEFAULTS
-            && self.has_auto_queues
-            && !self.raw.contains_key(RETENTION_MS)
+    pub fn age_waits_for_queues(&self) -> bool {
+        self.has_auto_queues && !self.raw.contains_key(RETENTION_MS)
     }
 
     /// The offset before which a partition's records belong in the bucket. While uploads are off,
@@ -349,10 +347,8 @@ impl TopicConfig {
             |setting: &&Setting| TOPIC_SETTINGS.iter().any(|listed| listed.name == setting.name);
         let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
         let of_queues = OF_QUEUES_AND_MIRRORS.iter().filter(|it| it.name != TAKES_LETTERS);
-        let of_level_6 = OF_LETTER_TOPICS.iter().chain(OF_MIRRORED_DEFAULTS).chain(TRASH_SETTINGS);
-        let of_level_6 = of_level_6.chain(SCHEMA_SETTINGS);
-        let of_level_6 = of_level_6.filter(|_| all.level >= FeatureLevel::SAFE_DEFAULTS);
-        let more = more.chain(of_queues).chain(OF_QUEUE_RETENTION).chain(of_level_6);
+        let more = more.chain(of_queues).chain(OF_QUEUE_RETENTION).chain(OF_LETTER_TOPICS);
+        let more = more.chain(OF_MIRRORED_DEFAULTS).chain(TRASH_SETTINGS).chain(SCHEMA_SETTINGS);
         let of_level_7 = topic_settings::OF_MIRRORED_EPOCHS.iter();
         let more = more.chain(of_level_7.filter(|_| all.level >= FeatureLevel::PROMOTED_EPOCHS));
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|setting| setting.name != HIDDEN);

@@ -65,19 +65,11 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
 
 /// The tables with the defaults and documentation that clients are shown at this feature level.
 pub(super) fn described(level: FeatureLevel) -> Tables<'static> {
-    match level {
-        FeatureLevel(7..) => TABLES,
-        FeatureLevel(6) => &TABLES[TABLES_OF_LEVEL_7..],
-        _ => &TABLES[TABLES_OF_LEVEL_7 + TABLES_OF_LEVEL_6..],
-    }
+    if level >= FeatureLevel::PROMOTED_EPOCHS { TABLES } else { &TABLES[1..] }
 }
 
-/// The numbers of tables at the start of [`TABLES`] that need level 7, and of those after them that
-/// need level 6.
-const TABLES_OF_LEVEL_7: usize = 1;
-const TABLES_OF_LEVEL_6: usize = 5;
-
-/// The tables of topic settings. The first table that has a setting counts.
+/// The tables of topic settings. The first table that has a setting counts. The table at index 0
+/// needs [`FeatureLevel::PROMOTED_EPOCHS`].
 pub(super) const TABLES: Tables<'static> = &[
     OF_MIRRORED_EPOCHS,
     WITH_SAFE_DEFAULTS,
@@ -95,8 +87,8 @@ pub(super) const TABLES: Tables<'static> = &[
     TOPIC_SETTINGS,
 ];
 
-/// The settings that get a new default with [`FeatureLevel::SAFE_DEFAULTS`]. Their old defaults
-/// keep their meanings where a user has set them.
+/// The settings whose defaults have changed with feature level 6. Their old defaults keep their
+/// meanings where a user has set them.
 const WITH_SAFE_DEFAULTS: &[Setting] = &[
     long(DELAY_MAX_MS, -1, -1).about(
         "How far ahead the header hutong.deliver.at of a record may be, in milliseconds. A record \
@@ -147,7 +139,7 @@ pub(super) const OF_LETTER_TOPICS: &[Setting] = &[
 
 /// `retention.bytes` and `max.message.bytes` with Kafka's full ranges, which are wider than the
 /// first feature levels can store.
-const ALL_SIZES: &[Setting] = &[
+pub(super) const ALL_SIZES: &[Setting] = &[
     Setting { rule: ValueRule::Number { min: i64::MIN, max: i64::MAX }, ..RETENTION_BYTES_SETTING },
     Setting {
         rule: ValueRule::Number { min: 0, max: i32::MAX as i64 },

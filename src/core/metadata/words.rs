@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Catalog, Command, ConfigChange, MoveChange};
 use hutong_protocol::model::ids::{PartitionKey, TopicId};
-use hutong_protocol::model::release::FeatureLevel;
 
 impl Catalog {
     /// Describes what a command would do to this catalog. The text has no secret.
@@ -19,10 +18,7 @@ impl Catalog {
                 format!("create topic {name} with {partitions} partitions{settings}")
             }
             Command::Trash(change) => self.trash_change_in_words(change),
-            Command::DeleteTopic { id, .. } if self.level >= FeatureLevel::TRASH => {
-                format!("delete and purge topic {}", topic(id))
-            }
-            Command::DeleteTopic { id, .. } => format!("delete topic {}", topic(id)),
+            Command::DeleteTopic { id, .. } => format!("delete and purge topic {}", topic(id)),
             Command::CreatePartitions { id, total, .. } => {
                 format!("grow topic {} to {total} partitions", topic(id))
             }

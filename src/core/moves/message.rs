@@ -40,7 +40,7 @@ pub struct Header {
     pub bytes_left: u64,
     /// The part of `bytes_left` that lies before `ends.packed`, if the topic's uploads are off.
     pub packed_bytes_left: u64,
-    /// How far the source has tiered and compacted the partition. Empty below feature level 6.
+    /// How far the source has tiered and compacted the partition.
     pub ends: SourceEnds,
 }
 

@@ -223,7 +223,7 @@ impl QueueLeader {
                 self.expiries.insert((live.next_expiry, id));
             }
         }
-        let edits = live.take_edits(&env.rules);
+        let edits = live.take_edits();
         if edits.is_empty() {
             return Some(result);
         }

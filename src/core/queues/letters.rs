@@ -12,6 +12,7 @@ use hutong_protocol::kafka::record_batch::{
     BatchHeader, BatchProducer, CODEC_NONE, CODEC_ZSTD, NewHeader, NewRecord, build_full_batch,
 };
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
+use hutong_protocol::limits::STORED_BATCH_BYTES_MAX;
 use hutong_protocol::limits::{ENTRY_BYTES_TARGET, PRODUCE_DECOMPRESSED_BYTES_MAX};
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -64,14 +65,13 @@ impl Live {
 
     /// Finishes the records among the `covered` offsets that wait for a dead letter, and returns
     /// the batch of their letters. A letter has a copy of its record if the record is in `batches`,
-    /// unless no codec gets the letter into a batch of `bytes_max`.
+    /// unless no codec gets the letter into a batch of the largest size.
     pub fn write_letters<'a>(
         &mut self,
         origin: LetterSource<'_>,
         covered: Range<i64>,
         batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
         now_ms: i64,
-        bytes_max: usize,
     ) -> Option<Vec<u8>> {
         let dying = self.levels.iter().flat_map(|level| level.dying.within(covered.clone()));
         let dying = dying.flat_map(|(offsets, why)| offsets.map(move |offset| (offset, why)));
@@ -93,7 +93,7 @@ impl Live {
         // too.
         let mut tries = [CODEC_NONE, CODEC_ZSTD, codec].into_iter();
         let whole = tries.find_map(|codec| {
-            batch_of(&letters, now_ms, codec).filter(|batch| batch.len() <= bytes_max)
+            batch_of(&letters, now_ms, codec).filter(|batch| batch.len() <= STORED_BATCH_BYTES_MAX)
         });
         whole.or_else(|| batch_of(&[Letter::new(origin, last, why)], now_ms, CODEC_NONE))
     }

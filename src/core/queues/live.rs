@@ -42,8 +42,6 @@ pub struct Rules<'a> {
     pub expects_due_times: bool,
     /// Whether a record that is rejected or delivered too often gets a dead letter.
     pub has_letters: bool,
-    /// Whether all nodes can read the count of dead records in the journal.
-    pub stores_dead: bool,
     /// Whether the records of one key are delivered one after the other.
     pub is_ordered: bool,
     pub is_paused: bool,
@@ -245,7 +243,7 @@ impl Live {
     }
 
     /// The edits since the last call.
-    pub(super) fn take_edits(&mut self, rules: &Rules<'_>) -> Vec<(u8, Edit)> {
+    pub(super) fn take_edits(&mut self) -> Vec<(u8, Edit)> {
         let mut edits = Vec::new();
         for ((level, stored), index) in self.levels.iter_mut().zip(&mut self.stored_next).zip(0..) {
             edits.extend(std::mem::take(&mut level.edits).into_iter().map(|edit| (index, edit)));
@@ -253,7 +251,7 @@ impl Live {
                 edits.push((index, Edit::Next(level.next)));
             }
         }
-        if self.stored_dead != self.counts.dead && rules.stores_dead {
+        if self.stored_dead != self.counts.dead {
             self.stored_dead = self.counts.dead;
             edits.push((0, Edit::Dead(self.dead())));
         }

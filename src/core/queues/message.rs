@@ -44,15 +44,11 @@ impl QueueMessage {
                 });
             }
             QueueMessage::Answer { request, queues } => {
-                // The longer encoding, with `QueueState::held`, is only used if a queue has such
-                // records. Queues only report them once all nodes can read that encoding.
-                let mut states = queues.iter().filter_map(|(_, state)| state.as_ref());
-                let with_held = states.any(|state| state.held > 0);
-                out.push(if with_held { 4 } else { 3 });
+                out.push(4);
                 out.extend(request.to_le_bytes());
                 put_list(&mut out, queues, |out, (id, state)| {
                     id.encode(out);
-                    put_option(out, state.as_ref(), |out, state| state.encode(with_held, out));
+                    put_option(out, state.as_ref(), |out, state| state.encode(out));
                 });
             }
         }
@@ -78,6 +74,7 @@ impl QueueMessage {
                 let queues = read_list(reader, QUEUES_PER_MESSAGE, asked)?;
                 QueueMessage::Question { from, request, queues }
             }
+            // Release 0.6.0 sends the tag 3, without `QueueState::held`, if no queue holds records.
             (tag @ (3 | 4), request) => {
                 let told = |reader: &mut Reader<'_>| {
                     let id = QueueId::decode(reader)?;

@@ -49,8 +49,7 @@ impl Queue {
             let edits = read_edits(&mut Reader::new(edits)).ok()?;
             edits.into_iter().try_for_each(|edit| queue.edit(edit)).ok()?;
         }
-        // A valid snapshot has no count of dead records, and a cluster below feature level 6 must
-        // not store one.
+        // A valid snapshot has no count of dead records.
         queue.dead = 0;
         queue.copied = Some(ImportedState { print: state_snapshot.print, number, has_run: false });
         queue.levels.iter().all(|level| is_sound(level, end)).then_some(queue)

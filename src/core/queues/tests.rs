@@ -32,7 +32,6 @@ const RULES: Rules<'static> = Rules {
     has_due_times: true,
     expects_due_times: true,
     has_letters: false,
-    stores_dead: true,
     is_ordered: false,
     is_paused: false,
     filter: None,

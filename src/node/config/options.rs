@@ -131,8 +131,8 @@ pub struct RawConfig {
     #[arg(long, value_name = "N")]
     pub groups: Option<u32>,
 
-    /// Level at which a new cluster begins, the same for all of its nodes. Level 5 lets nodes
-    /// go back to release 0.5.0; 'hutong cluster upgrade' raises it later
+    /// Level at which a new cluster begins, the same for all of its nodes. Level 6 lets nodes
+    /// go back to release 0.6.0; 'hutong cluster upgrade' raises it later
     /// [default: the newest]
     #[arg(long, value_name = "N")]
     pub cluster_level: Option<u16>,

@@ -146,8 +146,6 @@ impl JobRange {
 /// What becomes of a job that its queue gives up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobFate {
-    /// The job gets no dead letter.
-    Dropped,
     /// The job is a dead letter itself, and stays in its topic.
     Stays,
     /// The job gets a dead letter. Its topic is only named to a client that may describe it.
@@ -193,7 +191,6 @@ impl JobList {
         out.extend([self.end, self.now].map(i64::to_le_bytes).as_flattened());
         out.extend(self.deliveries_max.to_le_bytes());
         match &self.fate {
-            JobFate::Dropped => out.push(0),
             JobFate::Stays => out.push(1),
             JobFate::Letter(topic) => {
                 out.push(2);
@@ -213,7 +210,6 @@ impl JobList {
             now: reader.i64()?,
             deliveries_max: reader.u32()?,
             fate: match reader.u8()? {
-                0 => JobFate::Dropped,
                 1 => JobFate::Stays,
                 2 => JobFate::Letter(reader.option(read_text)?),
                 tag => return Err(DecodeError::UnknownTag { what: "fate of a job", tag }),

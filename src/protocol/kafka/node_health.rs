@@ -62,8 +62,7 @@ impl NodeHealth {
         let [disk_hangs, is_out_of_date, lacks_barrier_proof] = flags.map(|flag| flag != 0);
         let reader = &mut Reader::new(rest);
         let unreached = read_list(reader, NODES_MAX, Reader::u32).ok()?;
-        // The field of release 0.5.0 ends here.
-        let spared_ms = reader.u64().unwrap_or(0);
+        let spared_ms = reader.u64().ok()?;
         Some(NodeHealth { disk_hangs, is_out_of_date, lacks_barrier_proof, unreached, spared_ms })
     }
 }

@@ -28,10 +28,6 @@ pub const FLAGS_FROM: i16 = 2;
 /// The first version of DescribeShareGroupOffsets whose response has the lag.
 pub const LAG_FROM: i16 = 1;
 
-/// An empty tagged field of a ShareFetch request. If nothing says where a queue begins, this fetch
-/// begins it at the first record, and not at the end.
-pub const FROM_START_TAG: i32 = 10_000;
-
 /// The epoch of a request that opens a share session.
 pub const OPENING_EPOCH: i32 = 0;
 /// The epoch of a request that closes a share session, and of a heartbeat that leaves a group.

@@ -43,7 +43,6 @@ pub struct QueueState {
     /// How many records wait for their dead letters.
     pub dying: i64,
     /// How many records were rejected or delivered too often since the queue began or was reset.
-    /// Below level 6, the count begins again with each leader.
     pub dead: i64,
     /// The age of the oldest record that isn't finished, as it was measured a few seconds ago.
     pub age_ms: i64,
@@ -64,7 +63,7 @@ pub struct QueueState {
 }
 
 impl QueueState {
-    /// The size of an encoded state with `held`.
+    /// The size of an encoded state.
     const BYTES: u32 = 112;
 
     /// Adds the counts of another partition. Of the ages and the key backlogs, the larger one is
@@ -84,21 +83,19 @@ impl QueueState {
         self.held += other.held;
     }
 
-    /// Appends the fields in their order, little-endian. Release 0.5.0 doesn't know `held`.
-    pub fn encode(&self, with_held: bool, out: &mut Vec<u8>) {
+    /// Appends the fields in their order, little-endian.
+    pub fn encode(&self, out: &mut Vec<u8>) {
         let QueueState { start, lag, ready, locked, waiting, dying, dead, age_ms, .. } = *self;
         let first = [start, lag, ready, locked, waiting, dying, dead, age_ms];
         out.extend(first.map(i64::to_le_bytes).as_flattened());
         let more = [self.wait_ms, self.lost, self.stalled, self.key_backlog, self.key_offset];
         out.extend(more.map(i64::to_le_bytes).as_flattened());
-        if with_held {
-            out.extend(self.held.to_le_bytes());
-        }
+        out.extend(self.held.to_le_bytes());
     }
 
-    /// Reads the field with [`QUEUE_STATE_TAG`], from a broker of any release.
+    /// Reads the field with [`QUEUE_STATE_TAG`].
     pub fn of_field(field: &[u8]) -> Result<QueueState, DecodeError> {
-        QueueState::decode(&mut Reader::new(field), field.len() >= QueueState::BYTES as usize)
+        QueueState::decode(&mut Reader::new(field), true)
     }
 
     /// Reads what `encode` wrote.
@@ -251,7 +248,7 @@ fn put_partition(
     if let Some(state) = state {
         put_unsigned(out, QUEUE_STATE_TAG as u32);
         put_unsigned(out, QueueState::BYTES);
-        state.encode(true, out);
+        state.encode(out);
     }
     if let Some(offset) = altered {
         put_unsigned(out, ALTERED_START_TAG as u32);

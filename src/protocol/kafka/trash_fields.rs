@@ -24,7 +24,7 @@ pub const RESTORES_PER_REQUEST_MAX: usize = 1000;
 /// The trash, as one broker tells it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trash {
-    /// Whether the cluster's feature level has a trash. If not, each deletion is final.
+    /// Whether the cluster has a trash. If not, each deletion is final.
     pub is_on: bool,
     /// The topics that the client may describe, in the order of their deletions.
     pub topics: Vec<DeletedTopic>,
@@ -69,8 +69,6 @@ pub enum TopicFate {
     Kept { ms: i64 },
     /// It is gone, because the request or the topic's `hutong.trash.ms` says so.
     Gone,
-    /// It is gone, because the cluster's feature level has no trash.
-    NoTrash,
 }
 
 impl Trash {
@@ -169,7 +167,6 @@ impl TopicFate {
         let field = match self {
             TopicFate::Kept { ms } => [&[1][..], &ms.to_le_bytes()].concat(),
             TopicFate::Gone => vec![2],
-            TopicFate::NoTrash => vec![3],
         };
         result.unknown_tagged_fields.insert(TAG, field.into());
     }
@@ -181,7 +178,6 @@ impl TopicFate {
         match reader.u8().ok()? {
             1 => Some(TopicFate::Kept { ms: reader.i64().ok()? }),
             2 => Some(TopicFate::Gone),
-            3 => Some(TopicFate::NoTrash),
             _ => None,
         }
     }

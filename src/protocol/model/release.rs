@@ -18,7 +18,7 @@ pub const NAME: &str = env!("CARGO_PKG_VERSION");
 pub const PEER_PROTOCOL: u16 = 12;
 
 /// The oldest version of the peer protocol that this program speaks: that of the previous release.
-pub const PEER_PROTOCOL_OLDEST: u16 = 11;
+pub const PEER_PROTOCOL_OLDEST: u16 = 12;
 
 /// Decides what the nodes of a cluster may write and send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,18 +28,6 @@ impl FeatureLevel {
     /// The level of clusters whose nodes don't know levels.
     pub const FIRST: FeatureLevel = FeatureLevel(1);
 
-    /// The first level at which the catalog keeps the brokers that were named for a partition.
-    pub const ASSIGNMENTS: FeatureLevel = FeatureLevel(6);
-    /// The first level at which a move's target hears how far the source has tiered and compacted.
-    pub const SOURCE_ENDS: FeatureLevel = FeatureLevel(6);
-    /// The first level at which files name their cluster, and a checkpoint its group.
-    pub const FILE_OWNERS: FeatureLevel = FeatureLevel(6);
-    /// The first level with the safe defaults that change replicated state or create topics.
-    pub const SAFE_DEFAULTS: FeatureLevel = FeatureLevel(6);
-    /// The first level at which a deleted topic stays in a trash.
-    pub const TRASH: FeatureLevel = FeatureLevel(6);
-    /// The first level at which the schema registry writes, and topics check their records.
-    pub const SCHEMAS: FeatureLevel = FeatureLevel(6);
     /// The first level at which the members of a group store how far all of them had come.
     pub const HELD_BY_ALL: FeatureLevel = FeatureLevel(7);
     /// The first level at which a promotion raises a topic's leader epochs.
@@ -47,7 +35,7 @@ impl FeatureLevel {
 
     /// The lowest level at which a node serves clients: the newest one of the previous release. A
     /// cluster that is below it rises by itself.
-    pub const FLOOR: FeatureLevel = FeatureLevel(5);
+    pub const FLOOR: FeatureLevel = FeatureLevel(6);
 
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(7);

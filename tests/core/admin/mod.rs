@@ -301,12 +301,12 @@ fn the_cluster_s_level_rises_as_a_feature_and_never_falls() {
         (code, message.unwrap_or_default().to_string())
     };
     let refused = ErrorCode::INVALID_UPDATE_VERSION.code();
-    assert_eq!(update(1, "hutong.level", 6, true), (0, String::new()));
-    assert_eq!(update(0, "hutong.level", 5, false), (0, String::new()), "nothing has changed");
+    assert_eq!(update(1, "hutong.level", 7, true), (0, String::new()));
+    assert_eq!(update(0, "hutong.level", 6, false), (0, String::new()), "nothing has changed");
     let (code, why) = update(2, "hutong.level", 8, false);
     assert!(code == refused && why.contains("can be 7 at most"), "{why}");
     assert_eq!(update(2, "hutong.level", 7, false), (0, String::new()));
-    let (code, why) = update(1, "hutong.level", 5, false);
+    let (code, why) = update(1, "hutong.level", 6, false);
     assert!(code == refused && why.contains("never falls"), "{why}");
     let (code, why) = update(1, "metadata.version", 20, false);
     assert!(code == refused && why.contains("no feature 'metadata.version'"), "{why}");
@@ -317,12 +317,12 @@ fn the_cluster_s_level_rises_as_a_feature_and_never_falls() {
 fn a_level_does_not_rise_if_another_update_of_the_request_is_refused() {
     let mut broker = Node::plain_at(FeatureLevel::FLOOR);
     let request =
-        update_features(&[("hutong.level", 6), ("group.version", 2)]).with_timeout_ms(1000);
+        update_features(&[("hutong.level", 7), ("group.version", 2)]).with_timeout_ms(1000);
     let response = broker.call(1, &request);
     let codes: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [ErrorCode::INVALID_UPDATE_VERSION.code(); 2]);
-    let request = raise_to(5).with_timeout_ms(1000);
-    assert_eq!(broker.call(1, &request).results[0].error_code, 0, "it is at level 5 still");
+    let request = raise_to(6).with_timeout_ms(1000);
+    assert_eq!(broker.call(1, &request).results[0].error_code, 0, "it is at level 6 still");
 }
 
 #[test]

@@ -277,10 +277,3 @@ fn a_follower_tells_the_lags_that_the_leader_knows() {
     let call = cluster.send(asked, 1, &describe_quorum(&[0]));
     assert!(call.within(cluster, 10_000).is_some(), "a silent leader holds no client for good");
 }
-
-#[test]
-fn a_follower_that_cannot_ask_its_leader_tells_no_lag_of_replicas_in_sync() {
-    let cluster = &mut Cluster::with_topic_and(3, |_, config| config.release.protocol = 11);
-    cluster.run_ms(2000);
-    assert_eq!(lags_told_by(cluster, (cluster.leader() + 1) % 3), [0; 3]);
-}

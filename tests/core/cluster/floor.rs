@@ -8,8 +8,8 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};
 
-const LEVELS: [FeatureLevel; 4] =
-    [FeatureLevel(1), FeatureLevel(2), FeatureLevel(3), FeatureLevel(4)];
+const LEVELS: [FeatureLevel; 5] =
+    [FeatureLevel(1), FeatureLevel(2), FeatureLevel(3), FeatureLevel(4), FeatureLevel(5)];
 
 /// Nodes that have just opened data of this level. Each entry makes a checkpoint due.
 fn boot_at(level: FeatureLevel, nodes: usize) -> Cluster {
@@ -62,6 +62,19 @@ fn one_node_and_three_rise_to_exactly_the_floor_and_then_serve() {
 }
 
 #[test]
+fn the_log_says_what_the_rise_has_changed() {
+    for (level, has_older_defaults) in [(4, true), (5, false)] {
+        let cluster = &mut boot_at(FeatureLevel(level), 3);
+        assert_rises_and_serves(cluster);
+        for node in 0..3 {
+            cluster.assert_said(node, &format!("has risen from level {level} to level 6"));
+            cluster.assert_said(node, "hutong.trash.ms=0 makes deletions final");
+            assert_eq!(cluster.said(node, "hutong.balance=leaders") > 0, has_older_defaults);
+        }
+    }
+}
+
+#[test]
 fn the_rise_moves_no_partition_out_of_group_0() {
     let cluster = &mut Cluster::with_old_topics(3, &[("t", 3)], |config| config.groups = 3);
     cluster.run_ms(5000);
@@ -90,7 +103,7 @@ fn a_node_that_is_down_holds_the_rise_up_before_anything_has_changed() {
             let outputs = cluster.take_hanging(node);
             assert!(outputs.is_empty(), "node {node} at level {level}: {outputs:?}");
             let log = cluster.log_of(node);
-            let names_it = |line: &String| line.contains("node 3") && line.contains("level 5");
+            let names_it = |line: &String| line.contains("node 3") && line.contains("level 6");
             assert!(log.iter().any(names_it), "node {node}: {log:#?}");
             cluster.hang(node, |_| false);
         }
@@ -111,7 +124,7 @@ fn a_node_that_can_not_mark_its_directory_holds_the_rise_up_until_it_can() {
         cluster.hang(full, |_| false);
         cluster.run_ms(20_000);
         assert_serves_nobody(cluster, FeatureLevel::FIRST);
-        assert_eq!(cluster.said(full, "can't mark the data directory for level 5"), 1);
+        assert_eq!(cluster.said(full, "can't mark the data directory for level 6"), 1);
         cluster.fill_disk(full, false);
         assert_rises_and_serves(cluster);
     }

@@ -2,8 +2,8 @@
 
 use hutong_core::shard::boundary::bucket::BucketEvent;
 use hutong_protocol::kafka::record_batch;
+use hutong_testkit::Cluster;
 use hutong_testkit::requests::fetch_from;
-use hutong_testkit::{Cluster, Outcome};
 
 use crate::cluster::failed_links::{lone_partition_on, takes_record};
 
@@ -79,17 +79,4 @@ fn the_collector_gets_no_grace_time_that_may_have_been_raised() {
     assert_eq!(ask_for(&mut cluster, 2), None);
     cluster.cut_off(2, false);
     assert_eq!(ask_for(&mut cluster, 5), Some(604_800_000));
-}
-
-#[test]
-fn nodes_of_the_last_release_give_proof() {
-    let mut cluster = Cluster::with_topic_and(3, |node, config| {
-        if node > 0 {
-            config.release.protocol = 11;
-        }
-    });
-    cluster.configure(Some("t"), "retention.ms", "1");
-    assert_eq!(cluster.produce(0, "t", -1), Outcome::At(0));
-    cluster.run_coarsely_ms(11_000);
-    assert_eq!(cluster.said(0, "deleted 1 old records"), 1);
 }

@@ -14,7 +14,7 @@ fn at_floor(config: &mut ShardConfig) {
 }
 
 fn older() -> Release {
-    Release { name: "0.5.0".into(), protocol: 11, level: FeatureLevel::FLOOR }
+    Release { name: "0.6.0".into(), protocol: 12, level: FeatureLevel::FLOOR }
 }
 
 /// Starts a node again with another release.
@@ -64,7 +64,7 @@ fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
     let leader = cluster.leader();
     assert!(leader < 2, "the nodes lead in turn, and the last one was not started again");
     let refused = cluster.admin_call(leader, &RAISE).unwrap_err();
-    assert!(refused.contains("stays at level 5: node 2 runs release 0.5.0"), "{refused}");
+    assert!(refused.contains("stays at level 6: node 2 runs release 0.6.0"), "{refused}");
     cluster.kill(2);
     cluster.run_ms(500);
     let refused = cluster.admin_call(leader, &RAISE).unwrap_err();
@@ -85,7 +85,7 @@ fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
 fn a_node_that_can_not_follow_is_turned_away_and_told_why() {
     let mut cluster = Cluster::with_topic(3);
     restart_as(&mut cluster, 2, older());
-    let why = "the cluster is at level 7, which node 2 can't follow: it runs release 0.5.0. \
+    let why = "the cluster is at level 7, which node 2 can't follow: it runs release 0.6.0. \
                Start it with release 0.7.0 or a later one";
     assert!(cluster.said(2, why) + cluster.said(0, why) > 0, "{:#?}", cluster.log_of(2));
     assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
@@ -101,7 +101,7 @@ fn a_node_that_can_not_mark_its_directory_holds_the_level_up_and_goes_on_working
     let full = (leader + 1) % 3;
     cluster.fill_disk(full, true);
     let why = format!(
-        "stays at level 5: node {full} can't mark its data directory (no space left on the device)"
+        "stays at level 6: node {full} can't mark its data directory (no space left on the device)"
     );
     let refused = cluster.admin_call(leader, &RAISE).unwrap_err();
     assert!(refused.contains(&why), "{refused}");
@@ -185,7 +185,7 @@ fn nodes_that_were_formed_at_different_levels_are_no_cluster() {
             at_floor(config);
         }
     });
-    let why = "one that begins at level 5: start all nodes of a new cluster with the same release";
+    let why = "one that begins at level 6: start all nodes of a new cluster with the same release";
     for node in 0..3 {
         assert!(cluster.said(node, why) > 0, "node {node} said: {:#?}", cluster.log_of(node));
     }

@@ -108,17 +108,6 @@ fn a_clock_that_stays_ahead_ages_no_new_record_even_if_the_level_is_raised_then(
 }
 
 #[test]
-fn a_long_stop_does_not_make_a_busy_partition_keep_more_for_good() {
-    let cluster = &mut start(1, LEVELS[0]);
-    assert_eq!(start_after(cluster, T, 0), 0);
-    set_all_ahead(cluster, 30);
-    put(cluster, T, 3, -30);
-    assert_eq!(start_after(cluster, T, 8), 0, "nothing shows yet that the clock is right");
-    put(cluster, T, 1, -30);
-    assert_eq!(start_after(cluster, T, 0), 3);
-}
-
-#[test]
 fn after_a_long_stop_deletions_come_later_although_the_node_restarts_daily() {
     for (nodes, level) in [(1, LEVELS[0]), (3, LEVELS[1])] {
         let cluster = &mut start(nodes, level);
@@ -211,13 +200,6 @@ fn late_records_go_in_the_order_of_their_arrival_and_keep_their_timestamps() {
     let answer = cluster.call(0, 9, &list_offsets_at(&["t"], timestamp - 1));
     assert_eq!(answer.topics[0].partitions[0].timestamp, timestamp);
     assert_eq!([1, 2, 2].map(|days| start_after(cluster, T, days)), [1, 2, 3]);
-}
-
-#[test]
-fn late_records_count_by_their_timestamps_at_level_5() {
-    let cluster = &mut start(1, LEVELS[0]);
-    put(cluster, T, 3, 8);
-    assert_eq!(start_after(cluster, T, 0), 3);
 }
 
 #[test]

@@ -10,7 +10,6 @@ use hutong_protocol::kafka::record_batch::{
 use hutong_protocol::kafka::share::Verdict::Reject;
 use hutong_protocol::kafka::unpack::Unpacked;
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::admin::{On, PREFIXED, READ, allow, deny, replace, set, settings};
 use hutong_testkit::node::Node;
 use hutong_testkit::requests::{create_topic, fetch, fetch_from, produce_batch};
@@ -277,24 +276,6 @@ fn the_largest_records_are_copied_whole_and_their_letters_can_move() {
     let other = cluster.group_of(NEAR);
     relocate(cluster, (DEAD, 0), other);
     assert!(letters(cluster, DEAD).iter().map(String::len).eq(sizes.map(|(bytes, _)| bytes)));
-}
-
-#[test]
-fn below_level_6_no_topic_is_made_and_nothing_is_copied_unasked() {
-    let cluster = &mut Layout::OneGroup.start_with(|config| {
-        (config.formed_level, config.marked_level) = (FeatureLevel::FLOOR, FeatureLevel::FLOOR);
-    });
-    create(cluster, JOBS.0, &[]);
-    create(cluster, "dlq.named", &[TAKES_LETTERS]);
-    alter(cluster, On::Group("named"), NAMED, "dlq.named");
-    put(cluster, JOBS, b"job", CODEC_NONE);
-    for group in [G, "named"] {
-        alter(cluster, On::Group(group), "share.auto.offset.reset", "earliest");
-        reject(cluster, group, JOBS);
-    }
-    assert!(cluster.catalog().topic(DEAD.as_bytes()).is_none());
-    assert_eq!(letters(cluster, "dlq.named"), ["no copy"]);
-    assert_eq!(cluster.catalog().topic(b"dlq.named").unwrap().config.raw.len(), 1);
 }
 
 /// Lets a group of a node with ACLs reject the first record of a topic.

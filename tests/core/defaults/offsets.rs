@@ -10,7 +10,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_testkit::admin::{On, raise_to, settings};
+use hutong_testkit::admin::{On, settings};
 use hutong_testkit::requests::{
     self, committed, create_partitions, create_topic, delete_before, delete_groups, delete_offsets,
     join, produce, subscribe, sync,
@@ -117,19 +117,6 @@ fn offsets_stay_for_years_and_the_shown_retention_can_be_set() {
     node.cluster.pass_days(1);
     let groups = node.cluster.shard(0).unwrap().groups();
     assert!(groups.iter().all(|group| group.log.stores.consumer_groups.is_empty()));
-}
-
-#[test]
-fn offsets_expire_after_a_week_until_the_level_rises() {
-    let mut node = node_at(FeatureLevel::FLOOR);
-    assert_eq!(shown_retention(&mut node), "10080");
-    commit(&mut node.cluster, "early", 0, 7);
-    node.cluster.pass_days(5);
-    commit(&mut node.cluster, "late", 0, 7);
-    node.cluster.pass_days(3);
-    assert_eq!(node.call(1, &raise_to(6)).error_code, 0);
-    node.cluster.pass_days(100);
-    assert_eq!(["early", "late"].map(|group| starts(&mut node.cluster, group)[0]), [-1, 7]);
 }
 
 #[test]
@@ -299,24 +286,6 @@ fn an_assigned_partition_that_the_coordinator_has_not_heard_of_is_new() {
     node.call(9, &commit);
     let told = node.call(5, &of_partitions(5, "classic", 4)).topics.remove(0).partitions;
     assert_eq!(Vec::from_iter(told.iter().map(|it| it.committed_offset)), [7, -1, 0, -1]);
-}
-
-#[test]
-fn groups_from_before_the_rise_begin_the_partitions_that_come_after_it() {
-    let mut node = node_at(FeatureLevel::FLOOR);
-    commit(&mut node.cluster, "g", 0, 7);
-    let first_commit = take(&mut node, &[0, 1]);
-    grow(&mut node.cluster, 3);
-    assert_eq!(starts(&mut node.cluster, "g"), [7, -1, -1]);
-    let groups = node.cluster.shard(0).unwrap().groups();
-    let mut stored = groups.iter().flat_map(|group| group.log.stores.consumer_groups.groups());
-    assert!(stored.all(|(_, group)| group.topics.is_empty()), "release 0.5.0 can't read them");
-    drop(stored);
-    assert_eq!(node.call(1, &raise_to(6)).error_code, 0);
-    grow(&mut node.cluster, 4);
-    assert_eq!(starts(&mut node.cluster, "g"), [7, -1, -1, 0]);
-    node.call(9, &first_commit);
-    assert_eq!(starts(&mut node.cluster, "classic"), [7, -1, -1, 0]);
 }
 
 #[test]

@@ -1,10 +1,8 @@
 //! Tests of what a queue without settings delivers and keeps.
 
-use hutong_core::shard::peers::wire::admin_call::AdminCall;
 use hutong_protocol::kafka::queue_headers::DELIVER_AT;
 use hutong_protocol::kafka::record_batch::{self, NewHeader, NewRecord, build_full_batch};
 use hutong_protocol::kafka::share::Verdict::{Accept, Release};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::admin::{On, set};
 use hutong_testkit::requests::{delete_groups, list_offsets_at, produce_batch};
 use hutong_testkit::shares::{Worker, alter_start};
@@ -15,17 +13,6 @@ const G: &str = "workers";
 const HERE: Partition = ("t", 0);
 const DAY_MS: i64 = 86_400_000;
 const GZIP: u8 = 1;
-
-fn at_level_5() -> Cluster {
-    Layout::OneGroup.start_with(|config| {
-        (config.formed_level, config.marked_level) = (FeatureLevel(5), FeatureLevel(5));
-    })
-}
-
-fn raise(cluster: &mut Cluster) {
-    cluster.admin_call(0, &AdminCall::Raise { to: FeatureLevel::SAFE_DEFAULTS }).expect("it rises");
-    cluster.run_ms(200);
-}
 
 #[track_caller]
 fn configure(cluster: &mut Cluster, on: On<'_>, name: &str, value: &str) {
@@ -127,22 +114,6 @@ fn retention_waits_for_no_group_that_is_gone_or_would_skip_the_records() {
     assert_eq!(errors(&cluster.call(0, 2, &delete_groups(&["late"]))), [0; 0]);
     put(cluster, 1);
     assert_eq!(start_after(cluster, 8), 6, "a topic without queues");
-}
-
-#[test]
-fn the_new_rules_begin_with_level_6_and_old_queues_stay_where_they_are() {
-    let cluster = &mut at_level_5();
-    put(cluster, 2);
-    assert_eq!(work(cluster, G), [0; 0]);
-    put(cluster, 1);
-    assert_eq!(start_after(cluster, 8), 3);
-    let refused = cluster.call(0, 1, &set(On::Topic("t"), "hutong.retention.queues", "auto"));
-    assert_eq!(errors(&refused), [40], "release 0.5.0 couldn't read it");
-    put(cluster, 1);
-    assert_eq!(work(cluster, "old"), [0; 0]);
-    raise(cluster);
-    assert_eq!(start_after(cluster, 8), 3);
-    assert_eq!([G, "old", "new"].map(|group| work(cluster, group)), [vec![3], vec![], vec![3]]);
 }
 
 #[test]

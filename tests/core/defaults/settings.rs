@@ -4,10 +4,10 @@ mod resets;
 
 use hutong_core::metadata::{Catalog, Command};
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::LayoutChange;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::release::{FeatureLevel, Release};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::admin::{On, replace, set, settings};
 use hutong_testkit::{Cluster, Outcome};
 
@@ -64,13 +64,6 @@ fn unset(cluster: &mut Cluster, name: &str) {
     let mut request = set(On::Cluster, name, "");
     request.resources[0].configs[0].config_operation = 1;
     assert_eq!(cluster.call(0, 1, &request).responses[0].error_code, 0);
-}
-
-fn raise(cluster: &mut Cluster) {
-    cluster
-        .admin_call(cluster.leader(), &AdminCall::Raise { to: FeatureLevel::NEWEST })
-        .expect("it rises");
-    cluster.run_ms(500);
 }
 
 #[test]
@@ -223,36 +216,23 @@ fn the_options_of_an_added_node_count_and_those_of_a_removed_one_do_not() {
 fn a_value_of_unknown_origin_only_gives_way_to_an_option_that_keeps_more() {
     const BYTES: &str = "log.retention.bytes";
     let old = [(RETENTION, MONTH), (BYTES, "1000"), (TIMEOUT, DAY)];
-    let cluster = &mut started(1, FeatureLevel::FLOOR, &old);
+    let cluster = &mut started(1, FeatureLevel::FLOOR, &[]);
+    old.iter().for_each(|(name, value)| cluster.configure(None, name, value));
+    // The next start replays these commands at level 5, which stores no origins.
+    cluster.kill(0);
+    cluster.reconfigure(0, |config| {
+        config.formed_level = FeatureLevel(5);
+        config.marked_level = FeatureLevel(5);
+    });
     restart(cluster, 0, &[(RETENTION, DAY), (BYTES, "2000"), (TIMEOUT, WEEK)]);
-    assert_has(cluster, BYTES, "2000", COMMAND);
+    cluster.assert_said(0, "has risen from level 5");
     cluster.assert_said(0, "keeps log.retention.ms=2592000000, though");
-    // The node doesn't undo a command while it runs.
-    cluster.configure(None, BYTES, "1500");
-    cluster.run_ms(1000);
-    assert_has(cluster, BYTES, "1500", COMMAND);
-    raise(cluster);
     assert_has(cluster, BYTES, "2000", START);
     assert_has(cluster, RETENTION, MONTH, COMMAND);
     assert_has(cluster, TIMEOUT, DAY, COMMAND);
     assert_eq!(cluster.said(0, "since a command may have set it"), 2);
     unset(cluster, RETENTION);
     assert_has(cluster, RETENTION, DAY, START);
-}
-
-#[test]
-fn a_longer_retention_reaches_nodes_of_the_last_release() {
-    let older = Release { name: "0.5.0".into(), protocol: 11, level: FeatureLevel::FLOOR };
-    let cluster = &mut Cluster::with_topic_and(3, |_, config| {
-        (config.formed_level, config.marked_level) = (FeatureLevel::FLOOR, FeatureLevel::FLOOR);
-        config.release = older.clone();
-        give(config, &[(RETENTION, DAY)]);
-    });
-    cluster.kill(1);
-    cluster.reconfigure(1, |config| config.release = Release::this());
-    restart(cluster, 1, &[(RETENTION, MONTH)]);
-    assert_has(cluster, RETENTION, MONTH, COMMAND);
-    assert_eq!(cluster.catalog().broker_config().origins, Default::default());
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use super::*;
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::record_batch::{NewRecord, build_timed_batch};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::delete_before;
 use hutong_testkit::transactions::{Isolation, values_in};
 
@@ -12,14 +11,7 @@ const DEADLINE: [(&str, &str); 1] = [("max.compaction.lag.ms", "20000")];
 
 /// A cluster whose topic is compacted. The moving partition has a secret.
 fn with_secret(layout: Layout, settings: &[(&str, &str)]) -> Cluster {
-    with_secret_at(FeatureLevel::NEWEST, layout, settings)
-}
-
-fn with_secret_at(level: FeatureLevel, layout: Layout, settings: &[(&str, &str)]) -> Cluster {
-    let mut cluster = layout.start_with(|config| {
-        config.segment_bytes = 1 << 20;
-        (config.formed_level, config.marked_level) = (level, level);
-    });
+    let mut cluster = layout.start_with(|config| config.segment_bytes = 1 << 20);
     let compacted =
         [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     for (name, value) in compacted.iter().chain(settings) {
@@ -81,8 +73,8 @@ fn a_value_does_not_return_if_its_tombstone_expires_during_the_copy() {
 
 /// A cluster with a waiting move whose copy has the secret. The source has removed it by its
 /// deadline.
-fn with_outdated_copy(level: FeatureLevel, settings: &[(&str, &str)]) -> Cluster {
-    let mut cluster = with_secret_at(level, Layout::Nodes, &[&DEADLINE, settings].concat());
+fn with_outdated_copy(settings: &[(&str, &str)]) -> Cluster {
+    let mut cluster = with_secret(Layout::Nodes, &[&DEADLINE, settings].concat());
     begin_waiting(&mut cluster);
     delete_secret(&mut cluster);
     cluster.run_coarsely_ms(45_000);
@@ -110,7 +102,7 @@ fn assert_secret_stays_gone(cluster: &mut Cluster, patience_ms: u64) {
 fn a_value_that_its_deadline_has_removed_is_not_served_after_a_move() {
     // A record that is too young to compact shares its block with the tombstone.
     for settings in [&[][..], &[("min.compaction.lag.ms", "15000")]] {
-        let cluster = &mut with_outdated_copy(FeatureLevel::NEWEST, settings);
+        let cluster = &mut with_outdated_copy(settings);
         put(cluster, MOVED, "young", Some("young"));
         cluster.restart(0);
         wait_for_end(cluster);
@@ -121,7 +113,7 @@ fn a_value_that_its_deadline_has_removed_is_not_served_after_a_move() {
 
 #[test]
 fn a_removed_value_stays_gone_on_each_replica_after_a_restart_and_after_the_next_move() {
-    let cluster = &mut with_outdated_copy(FeatureLevel::NEWEST, &[]);
+    let cluster = &mut with_outdated_copy(&[]);
     cluster.restart(0);
     // No node settles or compacts anything.
     (0..3).for_each(|node| cluster.hang(node, |output| matches!(output, Output::RunJob(_))));
@@ -151,15 +143,6 @@ fn no_consumer_waits_after_a_move_during_which_nothing_was_compacted() {
     delete_secret(cluster);
     cluster.run_coarsely_ms(45_000);
     (0..3).for_each(|node| cluster.hang(node, |output| matches!(output, Output::RunJob(_))));
-    relocate(cluster, MOVED, TARGET);
-    assert_secret_stays_gone(cluster, 0);
-}
-
-#[test]
-fn below_level_6_a_move_is_cancelled_if_it_would_bring_a_removed_value_back() {
-    let cluster = &mut with_outdated_copy(FeatureLevel::FLOOR, &[]);
-    assert_eq!(listed(cluster, MOVED), Some(ListedMove::Cancelled(Cancellation::Deadline)));
-    cluster.restart(0);
     relocate(cluster, MOVED, TARGET);
     assert_secret_stays_gone(cluster, 0);
 }

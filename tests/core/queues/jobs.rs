@@ -16,7 +16,6 @@ use hutong_protocol::kafka::mirror_fields::WantedQueues;
 use hutong_protocol::kafka::share::Verdict::{Accept, Reject, Release};
 use hutong_protocol::kafka::text;
 use hutong_protocol::model::ids::TopicId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::admin::{DESCRIBE, READ, allow};
 use hutong_testkit::node::Node;
 use hutong_testkit::shares::{alter_start, beat, share_acknowledge, share_fetch, share_offsets};
@@ -147,18 +146,6 @@ fn the_count_of_dead_jobs_outlasts_a_failover_a_restart_and_a_move() {
     let other = cluster.group_of(NEAR);
     relocate(cluster, FAR, other);
     assert_eq!(dead(cluster, FAR), 1);
-}
-
-#[test]
-fn below_level_6_the_count_of_dead_jobs_is_not_in_the_journal() {
-    let old = Layout::OneGroup.start_with(|config| {
-        (config.formed_level, config.marked_level) = (FeatureLevel::FLOOR, FeatureLevel::FLOOR);
-    });
-    let cluster = &mut with_group(old, &[]);
-    reject(cluster, HERE, 0);
-    assert_eq!((dead(cluster, HERE), list_of(cluster, G, None, 1).fate), (1, JobFate::Dropped));
-    cluster.restart_all();
-    assert_eq!(dead(cluster, HERE), 0);
 }
 
 fn note_sent(cluster: &mut Cluster, group: &str, altered: i64, offset: i64) -> ErrorCode {

@@ -4,7 +4,6 @@ use crate::moves::relocate;
 use crate::queues::*;
 use hutong_protocol::kafka::share::Verdict::{Accept, Reject, Release};
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::shares::Got;
 use hutong_testkit::transactions::{FAR, LAYOUTS, NEAR};
 
@@ -101,11 +100,9 @@ fn dying_records_go_to_an_automatic_topic_when_their_group_names_none_any_more()
 
 #[test]
 fn trap_a_letter_does_not_wait_for_a_sweep_after_a_look_that_found_no_dying_record() {
-    // Only below level 6 are dying records finished without their letters.
-    let old = Layout::OneGroup.start_with(|config| {
-        (config.formed_level, config.marked_level) = (FeatureLevel::FLOOR, FeatureLevel::FLOOR);
-    });
-    let cluster = &mut with_group(old, &[TO_DEAD]);
+    let cluster = &mut with_group(Layout::OneGroup.start_with(|_| {}), &[TO_DEAD]);
+    // Only in a topic for dead letters are dying records finished without their letters.
+    configure(cluster, On::Topic(HERE.0), &[("errors.deadletterqueue.group.enable", "true")]);
     fill(cluster, 0..2, 1);
     let mut own = worker(cluster);
     own.poll(cluster, 2);

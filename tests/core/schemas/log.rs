@@ -6,7 +6,6 @@ use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, RegistryTopic
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::kafka::unpack::Unpacked;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
 use hutong_testkit::Cluster;
 use hutong_testkit::transactions::{LAYOUTS, Layout};
@@ -146,19 +145,4 @@ fn a_full_disk_refuses_appends_and_serves_reads() {
     let mut answers = (1..100).map(|end| append(&mut cluster, 0, end, &value));
     assert_eq!(answers.find(|answer| *answer != LogAnswer::Appended), Some(LogAnswer::NoSpace));
     assert_eq!(read_all(&mut cluster, 0).0[0], "a");
-}
-
-#[test]
-fn a_cluster_below_its_level_reads_and_creates_nothing() {
-    let mut cluster = Cluster::start_with(3, |_, config| {
-        (config.formed_level, config.marked_level) = (FeatureLevel::FLOOR, FeatureLevel::FLOOR);
-    });
-    let answer = insist(&mut cluster, 1, CATALOG_GROUP, LogRequest::Find { create: true });
-    assert!(matches!(answer, LogAnswer::Refused(why) if why.contains("hutong cluster upgrade")));
-    cluster.create_topic(SCHEMAS_TOPIC, 1);
-    cluster.run_ms(50);
-    cluster.produce_value(cluster.leader(), SCHEMAS_TOPIC, -1, b"of others");
-    assert_eq!(topic(&mut cluster, 1).writer, SchemasWriter::Clients);
-    assert_eq!(read_all(&mut cluster, 1).0, ["of others"]);
-    assert!(matches!(append(&mut cluster, 1, 1, "own"), LogAnswer::Refused(_)));
 }

@@ -10,8 +10,7 @@ use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_protocol::kafka::rights_fields::{self, Granted};
 use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::ids::CATALOG_GROUP;
-use hutong_protocol::model::release::FeatureLevel;
-use hutong_protocol::model::schemas::{REGISTRY_MARK, SCHEMAS_TOPIC, VALUE_CHECK};
+use hutong_protocol::model::schemas::{REGISTRY_MARK, SCHEMAS_TOPIC};
 use hutong_protocol::security::acl::Operation;
 use hutong_testkit::admin::{ALTER_CONFIGS, On, WRITE, allow, replace, set};
 use hutong_testkit::requests::{
@@ -89,16 +88,6 @@ fn a_copy_of_a_registry_becomes_one_with_its_promotion() {
     node.must(&set(OWN, MIRROR_SOURCE, ""));
     assert!(topic(&mut node.cluster, 0).was_promoted);
     assert_eq!(append(&mut node.cluster, 0, 0, "own"), LogAnswer::Appended);
-}
-
-#[test]
-fn the_settings_wait_for_their_level() {
-    let mut node = Node::plain_at(FeatureLevel::FLOOR).with_topic("t");
-    let altered = node.call(1, &set(On::Topic("t"), VALUE_CHECK, "id")).responses.remove(0);
-    let created = node.call(5, &create_topic("u", 1, 1, &[(VALUE_CHECK, "id")])).topics.remove(0);
-    for why in [altered.error_message, created.error_message] {
-        assert!(why.unwrap().contains("hutong cluster upgrade"));
-    }
 }
 
 #[test]

@@ -118,7 +118,7 @@ fn a_backup_of_an_earlier_release_is_verified_and_restored_and_its_place_takes_t
     let shown = place.display();
     line(format!("cluster verify {shown}")).expect(0, "is whole");
     line(format!("cluster restore {shown} {} --hold-retention", data.display()))
-        .expect(0, "level 5");
+        .expect(0, "level 6");
     let node = Broker::start_in(dir, 1, &["--no-pin", "--super-users", "User:ANONYMOUS"]);
     ask(&node.address(), "cluster config set hutong.authorizer=false").ok();
     // This one is a kept segment, whose blocks are scattered.

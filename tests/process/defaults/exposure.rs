@@ -93,20 +93,17 @@ fn a_directory_whose_cluster_never_formed_is_not_made_anew_with_an_open_listener
 #[test]
 fn an_ordinary_user_of_a_new_cluster_cannot_replace_the_password_of_the_admin() {
     let logins = Logins::new();
-    for level in [5, 6] {
-        let flags = format!("{} --cluster-level {level}", logins.flags(SASL));
-        let mut node = Broker::small(2, &words(&flags));
-        let new_password = format!("--new-password-file {}", logins.file());
-        logins.ask(&node, "admin", &format!("user create shop {new_password}")).ok();
-        let refused = logins.ask(&node, "shop", &format!("user password admin {new_password}"));
-        refused.expect(1, "AUTHORIZATION_FAILED");
-        logins.ask(&node, "admin", "acl enable").ok();
-        assert!(!node.said().contains("ACLs are off"), "{}", node.said());
+    let mut node = Broker::small(2, &words(&logins.flags(SASL)));
+    let new_password = format!("--new-password-file {}", logins.file());
+    logins.ask(&node, "admin", &format!("user create shop {new_password}")).ok();
+    let refused = logins.ask(&node, "shop", &format!("user password admin {new_password}"));
+    refused.expect(1, "AUTHORIZATION_FAILED");
+    logins.ask(&node, "admin", "acl enable").ok();
+    assert!(!node.said().contains("ACLs are off"), "{}", node.said());
 
-        logins.ask(&node, "admin", "acl disable").ok();
-        node.kill_and_restart();
-        assert!(!logins.has_acls(&node));
-    }
+    logins.ask(&node, "admin", "acl disable").ok();
+    node.kill_and_restart();
+    assert!(!logins.has_acls(&node));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::waiting::{LONG_PATIENCE, wait_until};
 
 #[test]
 fn a_queue_that_holds_records_back_is_named_everywhere_and_keeps_its_jobs() {
-    let flags = ["--cluster-level", "5", "--page", "127.0.0.1:0", "--metrics", "127.0.0.1:0"];
+    let flags = ["--page", "127.0.0.1:0", "--metrics", "127.0.0.1:0"];
     let broker = Broker::start(1, &flags);
     let at = &broker.address();
     run(at, "topic create own --config retention.ms=1d");
@@ -19,8 +19,6 @@ fn a_queue_that_holds_records_back_is_named_everywhere_and_keeps_its_jobs() {
         produce(at, topic, "done\nleft\n");
         run(at, &format!("consume {topic} --queue of-{topic} --count 1"));
     }
-    let said = ask(at, "cluster upgrade").expect(0, "of-jobs in topic jobs; start");
-    assert!(!said.contains("of-own"), "{said}");
     assert!(!run(at, "cluster status").contains("of-jobs"));
 
     run(at, "cluster config set log.retention.ms=1 --execute");

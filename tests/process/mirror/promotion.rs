@@ -10,7 +10,7 @@ use crate::console::{Tool, consume, produce, run};
 use crate::disk::copy;
 use crate::nodes::Nodes;
 use crate::program::ask;
-use crate::raw::batch_at;
+use crate::raw::{batch_at, now_ms};
 use crate::released::lone_node_of_ff60e78;
 use crate::waiting::{LONG_PATIENCE, wait_for, wait_until};
 use hutong_testkit::requests::commit;
@@ -206,13 +206,12 @@ fn a_right_is_copied_once_and_only_while_there_are_copies() {
 
 #[test]
 fn a_copy_keeps_what_its_source_serves_and_its_offsets_are_young() {
-    // Like Kafka, a source at this level goes by timestamps alone.
-    let source = Broker::small(1, &["--cluster-level", "5"]).with_timings("retention=3600000");
+    let source = Broker::small(1, &[]).with_timings("retention=3600000");
     let mut sites = Sites { source, target: Broker::small(1, &[]) };
     let (east, west) = sites.addresses();
     let write_old = |broker: &Broker, topic| {
         let mut client = broker.with_topic(topic, 1, &[("retention.ms", "1")]);
-        (0..4).for_each(|_| assert_eq!(client.produce(topic, 0, batch_at(b"old", 1000)).0, 0));
+        (0..4).for_each(|_| assert_eq!(client.produce(topic, 0, batch_at(b"old", now_ms())).0, 0));
     };
     write_old(&sites.source, "t");
     set(&east, "slow", 1);

@@ -144,16 +144,6 @@ fn undelete_says_if_retention_has_emptied_the_topic() {
 }
 
 #[test]
-fn a_cluster_without_a_trash_says_that_a_deletion_is_final() {
-    let broker = Broker::start(1, &["--cluster-level", "5"]);
-    let at = &broker.address();
-    run(at, "topic create t");
-    ask(at, "topic delete t").expect_line(0, "deleted for good: the cluster only gets a trash");
-    ask(at, "topic undelete t").expect_line(1, "'hutong cluster upgrade'");
-    assert_eq!(run(at, "topic list"), "there are no topics\n");
-}
-
-#[test]
 fn one_command_undoes_what_apply_has_deleted_in_a_cluster() {
     let nodes = Nodes::start(3, &[]);
     let at = &nodes.bootstrap();

@@ -80,8 +80,6 @@ pub struct BoardState {
     pub deleted_topic: Option<TopicId>,
     /// The ids that the worker's topic had earlier. Each may come back from the trash.
     pub former_topics: Vec<TopicId>,
-    /// Whether the partitions that the group has never read should begin at their first records.
-    pub from_start: bool,
     pub brokers: BTreeMap<i32, Broker>,
     pub jobs: BTreeMap<u64, HeldJob>,
     /// The fetched jobs that wait for a thread to run them, oldest first.
@@ -131,9 +129,6 @@ impl BoardState {
         if let Some(former) = former {
             self.former_topics.push(former);
             self.end_jobs();
-            // The topic was created again while the worker ran. So the worker reads it from its
-            // first record, whatever `--from` says.
-            self.from_start = true;
         }
         former.is_some()
     }
@@ -210,7 +205,6 @@ impl Board {
             topic: None,
             deleted_topic: None,
             former_topics: Vec::new(),
-            from_start: false,
             brokers: BTreeMap::new(),
             jobs: BTreeMap::new(),
             pending: VecDeque::new(),

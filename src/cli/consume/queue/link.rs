@@ -297,7 +297,6 @@ impl BrokerLink<'_> {
         most: u64,
         wait: Duration,
     ) -> Result<()> {
-        session.from_start = self.board.lock().from_start;
         let sent = Instant::now();
         let fetched = session.fetch(led.for_session(), (most as i32, CONSOLE_FETCH_BYTES), wait);
         let has_records = fetched.as_ref().is_ok_and(|all| !all.is_empty());

@@ -90,9 +90,7 @@ pub fn run(
     let (_, leaders) = topics.found.pop_first().expect("it has waited for one");
     let begun = start::begin(args, group, &mut cluster, &leaders, &retry_timeout);
     begun.map_err(|error| match error.downcast_ref() {
-        Some(ClientError::Unsupported { .. }) => error.context(
-            "queues need a Hutong cluster at level 5 ('hutong cluster upgrade'), or Kafka 4.2",
-        ),
+        Some(ClientError::Unsupported { .. }) => error.context("queues need Hutong, or Kafka 4.2"),
         _ => error,
     })?;
     let board = &Board::new(args);
@@ -113,7 +111,6 @@ pub fn run(
     if let Some(post) = post {
         post.wait_for_port(&retry_timeout)?;
     }
-    board.lock().from_start = args.from == Position::BEGINNING;
     let member = QueueConsumer::new(group, name)?;
     let routing_client = retry_timeout.retry(|| cluster.another())?;
     let id = &member.id.clone();

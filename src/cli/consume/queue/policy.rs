@@ -1,5 +1,5 @@
 //! What becomes of a job that keeps failing. That depends on the share group's limit of deliveries
-//! and its dead letter topic, and on the cluster's feature level.
+//! and its dead letter topic, and on whether the broker is Hutong.
 
 use anyhow::Result;
 use kafka_protocol::messages::ApiVersionsRequest;
@@ -19,8 +19,8 @@ const USUAL_LIMIT: u32 = 5;
 pub struct Policy {
     /// `None` if the broker doesn't reveal the group's settings to this login.
     settings: Option<QueueSettings>,
-    /// `None` if the cluster isn't Hutong.
-    level: Option<FeatureLevel>,
+    /// Whether the broker makes a topic for dead letters if the group has none.
+    keeps_all_jobs: bool,
 }
 
 #[derive(Clone)]
@@ -31,7 +31,10 @@ struct QueueSettings {
 
 impl Policy {
     pub fn ask(cluster: &mut Cluster, group: &str, topic: &str) -> Result<Policy> {
-        Ok(Policy { settings: QueueSettings::ask(cluster, group, topic)?, level: level(cluster)? })
+        Ok(Policy {
+            settings: QueueSettings::ask(cluster, group, topic)?,
+            keeps_all_jobs: has_safe_defaults(cluster)?,
+        })
     }
 
     /// Asks again, but not for settings that the broker has refused. What can't be read stays as it
@@ -42,14 +45,6 @@ impl Policy {
         {
             self.settings = Some(settings);
         }
-        if !self.keeps_all_jobs() {
-            self.level = self.level.max(level(cluster).unwrap_or_default());
-        }
-    }
-
-    /// Whether the broker makes a topic for dead letters if the group has none.
-    fn keeps_all_jobs(&self) -> bool {
-        self.level >= Some(FeatureLevel::SAFE_DEFAULTS)
     }
 
     /// How often the group delivers a record at most.
@@ -60,10 +55,9 @@ impl Policy {
     /// The warning at the worker's start that failed jobs may be dropped. `None` if they are known
     /// to get dead letters.
     pub fn warning(&self, group: &str) -> Option<String> {
-        let upgrade = if self.level.is_some() { "run 'hutong cluster upgrade', or " } else { "" };
-        let cure = format!("to keep such jobs, {upgrade}give the group an {LETTER_TOPIC}");
+        let cure = format!("to keep such jobs, give the group an {LETTER_TOPIC}");
         match &self.settings {
-            _ if self.keeps_all_jobs() => None,
+            _ if self.keeps_all_jobs => None,
             None => Some(format!(
                 "share group {group} may drop failed jobs, which the worker can't check without \
                  DESCRIBE_CONFIGS on the group: {cure}"
@@ -88,7 +82,7 @@ impl Policy {
             }
             None if !is_rejected => format!(" unless the group has a higher {LIMIT}"),
             // A job that is a dead letter already gets no second one, and stays where it is.
-            _ if self.keeps_all_jobs() => ", and kept as a dead letter".into(),
+            _ if self.keeps_all_jobs => ", and kept as a dead letter".into(),
             Some(_) => " and dropped".into(),
             None => String::new(),
         };
@@ -111,8 +105,8 @@ impl QueueSettings {
     }
 }
 
-/// The cluster's feature level, which every login may know.
-pub(super) fn level(cluster: &mut Cluster) -> Result<Option<FeatureLevel>> {
+/// Whether the cluster has Hutong's defaults for queues, and not Kafka's. Every login may ask.
+pub(super) fn has_safe_defaults(cluster: &mut Cluster) -> Result<bool> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("hutong"))
         .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
@@ -120,7 +114,7 @@ pub(super) fn level(cluster: &mut Cluster) -> Result<Option<FeatureLevel>> {
     cluster.metadata(Some(&[]))?;
     let features = cluster.any().send(&request)?.finalized_features;
     let level = features.iter().find(|feature| feature.name.as_str() == LEVEL_FEATURE);
-    Ok(level.map(|level| FeatureLevel(level.max_version_level.unsigned_abs())))
+    Ok(level.is_some_and(|level| level.max_version_level.unsigned_abs() >= FeatureLevel::FLOOR.0))
 }
 
 #[cfg(test)]
@@ -131,13 +125,12 @@ mod tests {
     #[test]
     fn a_job_is_only_called_dropped_where_the_broker_drops_it() {
         let last = Delivery { record: RecordId { partition: 0, offset: 0 }, number: 5, limit: 5 };
-        for (level, cure, fate) in [
-            (None, Some("jobs, give the group"), "given up and dropped"),
-            (Some(5), Some("'hutong cluster upgrade'"), "given up and dropped"),
-            (Some(6), None, "given up, and kept as a dead letter"),
+        for (keeps_all_jobs, cure, fate) in [
+            (false, Some("jobs, give the group"), "given up and dropped"),
+            (true, None, "given up, and kept as a dead letter"),
         ] {
             let known = Some(QueueSettings { limit: 5, letter_topic: None });
-            let policy = |settings| Policy { settings, level: level.map(FeatureLevel) };
+            let policy = |settings| Policy { settings, keeps_all_jobs };
             assert!(policy(known.clone()).fate(last, false).ends_with(fate));
             for settings in [known, None] {
                 let warning = policy(settings).warning("g");

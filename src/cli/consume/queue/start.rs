@@ -2,9 +2,10 @@
 
 use anyhow::{Result, ensure};
 
-use super::policy::level;
+use super::policy::has_safe_defaults;
 use crate::complain;
 use crate::consume::ConsumeArgs;
+use hutong_client::position::Position;
 use hutong_client::cluster::{Cluster, topic};
 use hutong_client::connection::code_of;
 use hutong_client::group::settings::settings;
@@ -13,7 +14,6 @@ use hutong_client::queue::describe::{offer_starts, queues};
 use hutong_client::records::leaders::PartitionLeaders;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::model::release::FeatureLevel;
 
 const RESET: &str = "share.auto.offset.reset";
 
@@ -52,7 +52,7 @@ fn place(
         Some(own) if own.iter().any(|setting| setting.name.as_str() == RESET) => return Ok(true),
         Some(_) => {}
         // The broker itself then prefers the group's setting.
-        None if level(cluster)? >= Some(FeatureLevel::SAFE_DEFAULTS) => {}
+        None if has_safe_defaults(cluster)? => {}
         // There, a group without that setting begins at the end anyway.
         None if args.from == Position::END => return Ok(true),
         None => complain(&format!(
@@ -66,8 +66,8 @@ fn place(
     if code_of(&error) != Some(ErrorCode::NON_EMPTY_GROUP) {
         return Err(error);
     }
-    // Either another worker of this topic has just set the offsets. Or the broker is Kafka or
-    // release 0.5.0, which set none for a group with members, and begin a queue at the end.
+    // Either another worker of this topic has just set the offsets. Or the broker is Kafka, which
+    // sets none for a group with members, and begins a queue at the end.
     Ok(args.from == Position::END
         || is_read(cluster)?
         || starts == Position::END.find(cluster, name, &partitions, false)?)

@@ -1,6 +1,6 @@
 //! The commands that the feature levels below `FeatureLevel::FLOOR` accept.
 
-use super::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5};
+use super::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6};
 use crate::metadata::access::AccessChange;
 use crate::metadata::broker_config::RETENTION_HOLD;
 use crate::metadata::{Catalog, CatalogError, Command, ConfigChange};
@@ -20,8 +20,7 @@ pub(crate) fn check(command: &Command, level: FeatureLevel) -> Result<(), Catalo
         | Command::AddPartitionIn { .. } => LEVEL_3,
         Command::ChangeFingerprints(_) => LEVEL_4,
         Command::Move(_) | Command::Assigned { .. } => LEVEL_5,
-        Command::CreateLetterTopic(_) => FeatureLevel::SAFE_DEFAULTS,
-        Command::Trash(_) => FeatureLevel::TRASH,
+        Command::CreateLetterTopic(_) | Command::Trash(_) | Command::NoteOptions { .. } => LEVEL_6,
         _ => return Ok(()),
     };
     if level < needed {

@@ -2,7 +2,7 @@
 //!
 //! No node serves clients at these levels. But journals and backups have commands from them, and
 //! each command must have the result that it had then. So these rules never change. `layout/legacy`
-//! has the rules by which such commands placed partitions.
+//! and `move_target/legacy` have the rules by which such commands placed partitions.
 //!
 //! - `commands`: the commands that each of these levels accepts
 //! - `settings`: the settings that each of these levels stores
@@ -25,6 +25,8 @@ const LEVEL_4: FeatureLevel = FeatureLevel(4);
 /// The feature level that added moves, leader epochs that never fall, and other defaults for new
 /// clusters.
 const LEVEL_5: FeatureLevel = FeatureLevel(5);
+/// The feature level that added the trash, the schema registry and the safe defaults.
+const LEVEL_6: FeatureLevel = FeatureLevel(6);
 
 /// The feature level of a catalog, a data directory or a peer's hello message that names none.
 pub const UNNAMED_LEVEL: FeatureLevel = FeatureLevel::FIRST;
@@ -47,6 +49,46 @@ pub(super) fn remembers_promotions(level: FeatureLevel) -> bool {
 /// Whether the deletion of a topic raises the leader epochs of later partitions at this level.
 pub(super) fn raises_epochs(level: FeatureLevel) -> bool {
     level >= LEVEL_5
+}
+
+/// Whether partitions can move at this level.
+pub(super) fn has_moves(level: FeatureLevel) -> bool {
+    level >= LEVEL_5
+}
+
+/// Whether the catalog keeps the brokers that were named for a partition at this level.
+pub(super) fn has_assignments(level: FeatureLevel) -> bool {
+    level >= LEVEL_6
+}
+
+/// Whether a deleted topic can stay in the trash at this level.
+pub(super) fn has_trash(level: FeatureLevel) -> bool {
+    level >= LEVEL_6
+}
+
+/// Whether the catalog knows who has set each setting of the cluster at this level.
+pub(super) fn has_origins(level: FeatureLevel) -> bool {
+    level >= LEVEL_6
+}
+
+/// Whether a mirror's copy keeps its source at this level, if a change of all settings omits it.
+pub(super) fn keeps_mirror_source(level: FeatureLevel) -> bool {
+    level >= LEVEL_6
+}
+
+/// Whether the catalog counts the cluster's restores at this level.
+pub(crate) fn counts_restores(level: FeatureLevel) -> bool {
+    level >= LEVEL_6
+}
+
+/// Whether files name their cluster, and a checkpoint its group, at this level.
+pub(crate) fn names_file_owners(level: FeatureLevel) -> bool {
+    level >= LEVEL_6
+}
+
+/// Whether late records are stored with the times of their arrival at this level.
+pub(crate) fn has_arrival_times(level: FeatureLevel) -> bool {
+    level >= LEVEL_6
 }
 
 /// Whether a cluster that was formed at this level is balanced as soon as the shards of its nodes

@@ -1,13 +1,26 @@
 //! The log lines for an operator when an older cluster's feature level has been raised to
 //! `FeatureLevel::FLOOR`.
 
-use super::{LEVEL_2, LEVEL_3, LEVEL_4};
+use super::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6};
 use crate::metadata::topic_settings::{RETENTION_BYTES, RETENTION_MS};
 use crate::metadata::{Catalog, Topic};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// How many topics a line names at most.
 const NAMES_MAX: usize = 20;
+
+/// What level 6 changes in every cluster.
+const SAFE_DEFAULTS: [&str; 5] = [
+    "a deleted topic now keeps its records and its disk space in the trash, by default for a day: \
+     hutong.trash.ms=0 makes deletions final",
+    "a record's age now counts from its arrival, if that is later than its timestamp",
+    "consumer groups now keep their offsets unless offsets.retention.minutes is set, and begin an \
+     added partition at its first record",
+    "a new queue now begins at the first record, and a job that is given up gets a dead letter, \
+     by default in dlq.GROUP",
+    "a changed or removed setting in the nodes' options now counts after a restart: give all \
+     nodes the same",
+];
 
 /// The log lines for an upgrade from the level `from`: the work that it starts, and what the
 /// operator should do.
@@ -42,19 +55,32 @@ pub fn notes_of_rise(catalog: &Catalog, from: FeatureLevel) -> Vec<String> {
             )
         }));
     }
-    if is_cluster && config.has_exact_factors.is_none() {
+    if from < LEVEL_5 && is_cluster && config.has_exact_factors.is_none() {
         notes.push(
             "a new topic with replication factor 2 still gets two replicas: 'hutong cluster config \
              set hutong.replication.factor.exact=false' gives it three, as in a new cluster"
                 .to_owned(),
         );
     }
-    if is_cluster && config.balance.mode.is_none() {
+    if from < LEVEL_5 && is_cluster && config.balance.mode.is_none() {
         notes.push(
             "leaders don't follow the load: 'hutong cluster config set hutong.balance=leaders' \
              lets them, as in a new cluster"
                 .to_owned(),
         );
+    }
+    if from < LEVEL_6 {
+        notes.extend(SAFE_DEFAULTS.map(str::to_owned));
+        let waits = |topic: &Topic| {
+            topic.config.age_waits_for_queues()
+                && catalog.share_groups().readers(topic.id).next().is_some()
+        };
+        notes.extend(names(catalog, waits).map(|names| {
+            format!(
+                "retention now waits for the queues of these topics: {names}. Delete the share \
+                 groups that nobody uses, or the disks fill up"
+            )
+        }));
     }
     notes
 }

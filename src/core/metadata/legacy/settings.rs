@@ -1,14 +1,17 @@
 //! The tables of settings at the feature levels below `FeatureLevel::FLOOR`. At those levels, a
 //! command with any other setting was refused.
 
-use super::{LEVEL_2, LEVEL_3, LEVEL_4};
+use super::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5};
+use crate::metadata::balance_config::BALANCE_SETTINGS;
 use crate::metadata::broker_config::{
-    BROKER_SETTINGS, DISK_SETTINGS, FETCH_SETTINGS, HOLD_SETTINGS, PRODUCER_SETTINGS,
+    BROKER_SETTINGS, DISK_SETTINGS, FETCH_SETTINGS, GROWTH_SETTINGS, HOLD_SETTINGS,
+    PRODUCER_SETTINGS, REPLICA_SETTINGS,
 };
 use crate::metadata::bucket_config::{BUCKET_SETTINGS, TIERING_DEFAULTS, TIERING_SETTINGS};
 use crate::metadata::setting::Tables;
 use crate::metadata::topic_settings::{
-    FOR_ALL_TOPICS, OF_COMPACTION, OF_QUEUE_RETENTION, OF_QUEUES_AND_MIRRORS, TOPIC_SETTINGS,
+    ALL_DEFAULT_SIZES, ALL_SIZES, FOR_ALL_TOPICS, OF_COMPACTION, OF_QUEUE_RETENTION,
+    OF_QUEUES_AND_MIRRORS, TOPIC_SETTINGS,
 };
 use crate::metadata::transaction_config::TRANSACTION_SETTINGS;
 use crate::metadata::without_effect::{KEPT_LATER, KEPT_WITHOUT_EFFECT, OF_BROKERS};
@@ -16,6 +19,16 @@ use hutong_protocol::model::release::FeatureLevel;
 
 pub fn of_topics(level: FeatureLevel) -> Tables<'static> {
     match level {
+        LEVEL_5 => &[
+            ALL_SIZES,
+            OF_COMPACTION,
+            TIERING_SETTINGS,
+            KEPT_WITHOUT_EFFECT,
+            OF_QUEUES_AND_MIRRORS,
+            OF_QUEUE_RETENTION,
+            KEPT_LATER,
+            TOPIC_SETTINGS,
+        ],
         LEVEL_4 => &[
             OF_COMPACTION,
             TIERING_SETTINGS,
@@ -35,6 +48,22 @@ pub fn of_topics(level: FeatureLevel) -> Tables<'static> {
 
 pub fn of_brokers(level: FeatureLevel) -> Tables<'static> {
     match level {
+        LEVEL_5 => &[
+            ALL_DEFAULT_SIZES,
+            REPLICA_SETTINGS,
+            GROWTH_SETTINGS,
+            BALANCE_SETTINGS,
+            FOR_ALL_TOPICS,
+            BROKER_SETTINGS,
+            TRANSACTION_SETTINGS,
+            PRODUCER_SETTINGS,
+            FETCH_SETTINGS,
+            HOLD_SETTINGS,
+            DISK_SETTINGS,
+            TIERING_DEFAULTS,
+            BUCKET_SETTINGS,
+            OF_BROKERS,
+        ],
         LEVEL_4 => &[
             FOR_ALL_TOPICS,
             BROKER_SETTINGS,

@@ -313,3 +313,20 @@ fn only_from_level_5_on_a_deletion_gives_later_partitions_a_base() {
         assert_eq!((&read, stored[0] == 9), (&catalog, level == FeatureLevel(5)));
     }
 }
+
+#[test]
+fn level_5_refuses_what_came_with_level_6() {
+    let options = [("log.retention.ms".to_owned(), "1".to_owned())].into();
+    let set = |name: &str, value: &str| Command::AlterBrokerConfig {
+        changes: vec![(name.to_owned(), ConfigChange::Set(value.to_owned()))],
+        replace_all: false,
+    };
+    let commands = [Command::NoteOptions { node: NodeId(0), options }, set("hutong.trash.ms", "0")];
+    for level in [5, 6] {
+        let mut catalog = Catalog::new(1, &[NodeId(0)], FeatureLevel(level));
+        for command in &commands {
+            assert_eq!(catalog.apply(command).is_ok(), level == 6, "{command:?}");
+        }
+        assert!(catalog.apply(&set("hutong.balance", "off")).is_ok());
+    }
+}

@@ -109,6 +109,9 @@ fn level_5_keeps_no_assignment_and_its_limit_of_groups() {
     }
     let held = catalog.layout.groups.iter().filter(|place| place.nodes.contains(&NodeId(1)));
     assert_eq!((held.count(), catalog.assignments.len()), (8, 0));
+    let mut stored = Vec::new();
+    catalog.encode(&mut stored);
+    assert_eq!(Catalog::decode(&stored).unwrap(), catalog);
 }
 
 #[derive(Clone, Debug)]

@@ -2,10 +2,10 @@
 
 use super::{Comeback, Trashed};
 use crate::metadata::Catalog;
+use crate::metadata::legacy;
 use crate::metadata::snapshot::{put_topic, read_topic};
 use hutong_protocol::limits::{PARTITIONS_MAX, TRASH_PARTITIONS_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_list, read_list};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 
 impl Catalog {
@@ -59,7 +59,7 @@ impl Catalog {
             Ok((id, Comeback { foreign: reader.i32()?..reader.i32()?, epoch: reader.i32()? }))
         })?;
         reader.end()?;
-        let fits = catalog.level >= FeatureLevel::TRASH
+        let fits = legacy::has_trash(catalog.level)
             && comebacks.is_sorted_by(|(one, _), (next, _)| one < next)
             && comebacks.iter().all(|(id, _)| catalog.stored_topic(id).is_some())
             && catalog.trash.partition_count() <= TRASH_PARTITIONS_MAX;

@@ -1,7 +1,7 @@
 //! The settings that decide whether a topic can be deleted, and how long that can be undone. The
 //! cluster's defaults for them have the same names.
 
-use crate::metadata::setting::{Setting, boolean, find, long};
+use crate::metadata::setting::{Setting, boolean, long};
 
 pub(in crate::metadata) const TRASH_MS: &str = "hutong.trash.ms";
 pub(in crate::metadata) const DELETE_ENABLE: &str = "delete.topic.enable";
@@ -16,8 +16,3 @@ pub(in crate::metadata) const TRASH_SETTINGS: &[Setting] = &[
     ),
     boolean(DELETE_ENABLE, true).about("Whether clients may delete a topic, or purge it."),
 ];
-
-/// Whether a setting is one of `TRASH_SETTINGS`.
-pub(in crate::metadata) fn is_of_trash(name: &str) -> bool {
-    find(&[TRASH_SETTINGS], name).is_ok()
-}

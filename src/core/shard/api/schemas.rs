@@ -34,7 +34,6 @@ use hutong_protocol::limits::{
 };
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, TopicId};
 use hutong_protocol::model::position::{Offset, Term};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
 use hutong_protocol::model::time::{Now, Time};
 
@@ -167,12 +166,9 @@ impl ApiWork<'_> {
         let leader =
             self.cluster.view.leading(group).filter(|leader| leader.node != self.config.node);
         let node = leader.ok_or_else(|| format!("Raft group {group} has no leader"))?.node;
-        // Below this level, the node at the end of a relay route may not know the request.
-        let may_relay = self.cluster.control.catalog.level() >= FeatureLevel::SCHEMAS;
-        match self.peers.ask_schemas(node, group, number, request, may_relay) {
+        match self.peers.ask_schemas(node, group, number, request) {
             true => Ok(()),
-            false if may_relay => Err(format!("node {node} can't be reached")),
-            false => Err(format!("node {node} can't be reached, or runs an earlier release")),
+            false => Err(format!("node {node} can't be reached")),
         }
     }
 

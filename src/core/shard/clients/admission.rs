@@ -297,7 +297,7 @@ impl Admission<'_> {
             && self.clients.access.first_user_from <= now.time;
         let user = self.config.access.first_user.as_ref().filter(|_| is_due)?;
         // ACLs are turned on before the user is created, so that nobody can log in while ACLs are
-        // off. These are two separate commands, which releases before level 6 know, too.
+        // off.
         self.clients.access.has_proposed_acls =
             self.config.access.must_enable_acls(&self.cluster.control.catalog);
         let command = Command::Access(match self.clients.access.has_proposed_acls {

@@ -1,9 +1,8 @@
 //! Puts the node's *options* into the catalog. These are the cluster-wide settings that the node
 //! was started with.
 //!
-//! Shard 0 proposes them at the start, and again when the cluster reaches level 6. If the options
-//! retain more data than the catalog's settings do, a shard deletes nothing until its catalog has
-//! the options.
+//! Shard 0 proposes them at the start. If the options retain more data than the catalog's settings
+//! do, a shard deletes nothing until its catalog has the options.
 
 use std::time::Duration;
 
@@ -13,7 +12,6 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::work::ClusterWork;
 use hutong_protocol::model::ids::CATALOG_SHARD;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 
 /// How long to wait before the options are proposed again.
@@ -30,8 +28,8 @@ pub(crate) struct OptionsOffer {
     propose_from: Time,
     /// The cluster's values when the options were proposed, for the log.
     replaced: FirstSettings,
-    /// The feature level at which the catalog was last found to have the options.
-    taken_at: Option<FeatureLevel>,
+    /// Whether the catalog was found to have the options since the start.
+    were_taken: bool,
 }
 
 /// The result of comparing the node's options with the catalog.
@@ -53,27 +51,21 @@ impl Cluster {
 }
 
 impl ClusterWork<'_> {
-    /// Compares the node's options with the catalog. `None` if they must not be proposed again.
+    /// Compares the node's options with the catalog.
     #[cold]
-    pub(crate) fn compare_options(&mut self, now: Now) -> Option<OptionsComparison> {
+    pub(crate) fn compare_options(&mut self, now: Now) -> OptionsComparison {
         let catalog = &self.cluster.control.catalog;
         let state = &mut self.cluster.options;
-        let level = catalog.level();
         state.compared = Some(catalog.version);
-        // Below this level, the catalog doesn't record who made a setting. Proposing the options a
-        // second time would then undo an operator's change.
-        if state.taken_at.is_some() && level < FeatureLevel::SAFE_DEFAULTS {
-            return None;
-        }
         let offer = catalog.offer(self.config.node, &self.config.first_settings);
         state.is_pending = offer.is_some();
         let keeps_more = offer.as_ref().is_some_and(|offer| offer.keeps_more);
         let proposes = self.config.shard == CATALOG_SHARD;
         let Some(offer) = offer else {
-            if state.taken_at.replace(level) != Some(level) && proposes {
+            if !std::mem::replace(&mut state.were_taken, true) && proposes {
                 self.log_options();
             }
-            return Some(OptionsComparison { keeps_more, command: None });
+            return OptionsComparison { keeps_more, command: None };
         };
         let is_due = state.propose_from <= now.time;
         if is_due {
@@ -83,7 +75,7 @@ impl ClusterWork<'_> {
         if command.is_some() {
             state.replaced = catalog.broker_config().raw.clone();
         }
-        Some(OptionsComparison { keeps_more, command })
+        OptionsComparison { keeps_more, command }
     }
 
     /// Handles the result of the options that were proposed at the time `at`. They are only refused

@@ -21,10 +21,6 @@ use crate::shard::peers::wire;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 
-/// The first version of the peer protocol in which a node that doesn't lead a group tells what it
-/// remembers of the members.
-const REMEMBERED_MEMBERS_FROM: u16 = 12;
-
 impl Holding<'_> {
     /// Notes the members of the groups that are led here.
     pub(crate) fn note_members(&mut self) {
@@ -95,9 +91,7 @@ impl Holding<'_> {
 
     /// A node asks for the members of a group.
     pub(crate) fn tell_members(&mut self, group: RaftGroupId, reply: ReplyTo) {
-        let takes_remembered = self.peers.speaks(reply.connection, REMEMBERED_MEMBERS_FROM);
-        let remembered = || self.remembered_members(group).filter(|_| takes_remembered);
-        let told = self.members_to_tell(group).or_else(remembered);
+        let told = self.members_to_tell(group).or_else(|| self.remembered_members(group));
         self.peers.answer(reply, |out| wire::put_members(told.as_ref(), out));
     }
 

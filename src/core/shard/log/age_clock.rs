@@ -12,8 +12,8 @@
 
 use std::time::Duration;
 
-use crate::metadata::Trashed;
 use crate::metadata::retention_rules::RetentionRules;
+use crate::metadata::{Trashed, legacy};
 use crate::shard::boundary::ages::{AgeNotes, ClockJump, Spared};
 use crate::shard::log::retention::RetainedPartition;
 use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
@@ -99,7 +99,7 @@ impl AgeClock {
         let AgeNotes { as_of, jumps, spared, arrival_times_age_ms } = &mut self.notes;
         // The level may have risen at any moment since the last reading. So the time with arrival
         // times only counts from the first reading after the rise.
-        let has_arrival_times = level >= FeatureLevel::SAFE_DEFAULTS;
+        let has_arrival_times = legacy::has_arrival_times(level);
         *arrival_times_age_ms = match self.had_arrival_times && has_arrival_times {
             true => arrival_times_age_ms.map(|age_ms| age_ms.saturating_add(passed_ms)),
             false => Some(0),
@@ -288,6 +288,9 @@ mod tests {
         let mut running = having_read(&[(0, 0)]);
         running.read(at(1, 720), FeatureLevel(5));
         running.read(at(190, 720), FeatureLevel(5));
+        // A new record shows that the clock is right.
+        let newest = at(190, 720).wallclock.0;
+        assert_eq!(running.ago_for_records(at(190, 720), WEEK, Some(newest)), newest - WEEK);
         let restarted = AgeClock::new(running.notes.clone(), false, Time(0));
         for mut clock in [running, restarted] {
             // The level has risen between the hours 190 and 200.

@@ -6,7 +6,7 @@
 //! the stranger's verdict. A stranger that knows the founder's number with another data directory
 //! says so with `Refuse`. Whatever the verdict, the connection is then closed.
 
-use crate::metadata::Catalog;
+use crate::metadata::{Catalog, legacy};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::peers::hello::{Hello, Refusal};
 use crate::shard::peers::link::Stranger;
@@ -15,7 +15,6 @@ use crate::shard::peers::wire::Request;
 use crate::shard::peers::{Founder, Peers};
 use hutong_protocol::model::ids::{ConnectionId, NodeId};
 use hutong_protocol::model::refusal::RefusalCode;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// Whether this node has founded its cluster from an empty data directory, and the cluster was
@@ -26,7 +25,7 @@ fn is_founder(config: &ShardConfig, catalog: &Catalog) -> bool {
     // the other nodes, or records the data directory of a node that has none.
     let is_recorded = layout.nodes.get(&config.node).is_some_and(|node| node.directory != 0);
     let has_trace = !layout.forgotten.is_empty() || (config.formed.len() == 1 && is_recorded);
-    let may_be_restored = config.formed_level < FeatureLevel::SCHEMAS && has_trace;
+    let may_be_restored = !legacy::counts_restores(config.formed_level) && has_trace;
     config.formed.contains(&config.node)
         && config.origin == 0
         && catalog.restores() == 0

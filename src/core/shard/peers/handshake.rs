@@ -111,7 +111,7 @@ impl Peers {
             Some(_) if is_admin_client => self.close(reply.connection, now),
             None if is_admin_client => {
                 if let Some(link) = self.links.get_mut(&reply.connection) {
-                    link.admin_client = Some(hello.version);
+                    link.is_admin_client = true;
                 }
             }
             Some(refusal) => {

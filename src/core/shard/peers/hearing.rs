@@ -205,7 +205,7 @@ impl Peers {
     /// must not send it.
     fn sender(&mut self, connection: ConnectionId, kind: RequestKind) -> Result<NodeId, String> {
         let link = self.links.get(&connection);
-        let admin_calls = link.is_some_and(|link| link.admin_client.is_some());
+        let admin_calls = link.is_some_and(|link| link.is_admin_client);
         match link.and_then(|link| link.peer) {
             Some(peer) => {
                 if kind != RequestKind::Refuse {

@@ -282,14 +282,14 @@ pub(super) mod tests {
         \x02\0\x06\0\0\0\0\0\0\x08\0\0\0\0\x01\0h\x84\x23\x02\0\x01\0\0\0\x03\0\0\0";
 
     #[test]
-    fn a_hello_has_the_bytes_of_release_0_5_0() {
-        let rest = b"\x07\0\x05\x000.5.0\x05\0\x01\0\x04\0\x03\0\x01\0\0\x01\0h\x84\x23\
+    fn a_hello_has_the_bytes_of_release_0_6_0() {
+        let rest = b"\x0b\0\x05\x000.6.0\x05\0\x01\0\x04\0\x03\0\x01\0\0\x01\0h\x84\x23\
             \x01\0a\x05\0\0\0\0\0\0\0";
-        let bytes = [b"HUTONG\x7f\xff\x0b\0", START, rest].concat();
+        let bytes = [b"HUTONG\x7f\xff\x0c\0", START, rest].concat();
         let previous = Hello {
-            version: 11,
-            oldest: 7,
-            release: "0.5.0".into(),
+            version: 12,
+            oldest: 11,
+            release: "0.6.0".into(),
             cluster_id: "c".into(),
             directory: 9,
             endpoints: Endpoints::unnamed("h", 9092),
@@ -304,20 +304,20 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_node_before_release_0_5_0_is_refused_with_the_cure() {
+    fn a_node_before_release_0_6_0_is_refused_with_the_cure() {
         let own = Hello { node: NodeId(1), ..hello() };
-        let cure = "node 3 runs a release before 0.5.0: upgrade all nodes to 0.5.0 first, or stop \
+        let cure = "node 3 runs a release before 0.6.0: upgrade all nodes to 0.6.0 first, or stop \
                     them all and upgrade them together";
-        for (version, rest) in [(7, &[][..]), (10, &[7; 30])] {
+        for (version, rest) in [(7, &[][..]), (11, &[7; 30])] {
             let old = Hello::decode(&[&[version, 0], START, rest].concat()).unwrap();
             assert_eq!(incompatible(&own, &old).as_deref(), Some(cure));
         }
-        // The refusals of releases 0.1.0 and 0.4.0.
-        for bytes in [&b"\x01\x02\0no\0"[..], b"\x01\x02\0no\0\x0a\0"] {
+        // The refusals of releases 0.1.0 and 0.5.0.
+        for bytes in [&b"\x01\x02\0no\0"[..], b"\x01\x02\0no\0\x0b\0"] {
             let refusal = hello_answer(bytes).unwrap().unwrap_err();
             assert_eq!(refusal.of_old_release("node 3").as_deref(), Some(cure));
         }
-        let previous = hello_answer(b"\x01\x02\0no\0\x0b\0").unwrap().unwrap_err();
+        let previous = hello_answer(b"\x01\x02\0no\0\x0c\0").unwrap().unwrap_err();
         assert_eq!(previous.of_old_release("node 3"), None);
     }
 

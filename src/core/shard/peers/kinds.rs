@@ -117,9 +117,9 @@ requests! {
     Relay    = 42, from Nodes, answer Full;
     Probe    = 43, from Nodes, answer Empty;
     Move     = 44, from Nodes, answer Empty;
-    Spared   = 45, since 12, from Nodes, answer Empty;
-    Losses   = 49, since 12, from Nodes, answer Full;
-    Quorum   = 50, since 12, from Nodes, answer Full;
-    Starts   = 51, since 12, from Nodes, answer Empty;
-    Schemas  = 60, since 12, from Nodes, answer Full;
+    Spared   = 45, from Nodes, answer Empty;
+    Losses   = 49, from Nodes, answer Full;
+    Quorum   = 50, from Nodes, answer Full;
+    Starts   = 51, from Nodes, answer Empty;
+    Schemas  = 60, from Nodes, answer Full;
 }

@@ -130,9 +130,9 @@ pub struct Link {
     pub epoch: u64,
     /// The last layout epoch that was sent to the other side.
     pub told_epoch: u64,
-    /// The newest protocol version of the other side, if that is an admin client and not a node. An
-    /// admin client may ask about journals.
-    pub admin_client: Option<u16>,
+    /// Whether the other side is an admin client and not a node. An admin client may ask about
+    /// journals.
+    pub is_admin_client: bool,
     /// The rights of the other side, as long as it isn't known to be a node of the cluster.
     pub trust: Trust,
     pub outstanding: Outstanding<RequestPurpose>,
@@ -167,7 +167,7 @@ impl Link {
             has_accepted: false,
             epoch: 0,
             told_epoch: 0,
-            admin_client: None,
+            is_admin_client: false,
             trust: Trust::NONE,
             outstanding: Outstanding::new(PEER_REQUESTS_MAX),
             incoming: Incoming::default(),

@@ -356,18 +356,6 @@ impl Peers {
         self.is_up(node).then_some((facts.shards, facts.rack.as_str()))
     }
 
-    /// Whether a connection is that of an admin client whose protocol is older than `version`.
-    pub(crate) fn is_admin_client_before(&self, connection: ConnectionId, version: u16) -> bool {
-        let admin_client = self.links.get(&connection).and_then(|link| link.admin_client);
-        admin_client.is_some_and(|speaks| speaks < version)
-    }
-
-    /// Whether the node on a connection speaks at least this version of the protocol.
-    pub(crate) fn speaks(&self, connection: ConnectionId, version: u16) -> bool {
-        let peer = self.links.get(&connection).and_then(|link| link.peer);
-        peer.is_some_and(|peer| peer.version >= version)
-    }
-
     /// This node's data directory is now marked for a level.
     pub fn marked(&mut self, level: FeatureLevel) {
         self.mark_fails = false;

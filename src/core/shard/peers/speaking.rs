@@ -102,10 +102,8 @@ impl Peers {
     }
 
     /// Asks the leader of a group for the replication progress of its members. The answer comes
-    /// with `request`. Returns whether the question was sent.
+    /// with `request`. Returns whether the question was sent. It is never relayed.
     pub(crate) fn ask_quorum(&mut self, to: NodeId, group: RaftGroupId, request: u64) -> bool {
-        // The request isn't relayed, since the protocol version of a node without a direct link is
-        // unknown, and may be too old for it.
         let place = self.place_of(to, group);
         let asked = RequestPurpose::Quorum { request };
         !self.relay_routes.leads_to(to) && self.ask(place, asked, &Request::Quorum { group })
@@ -178,8 +176,7 @@ impl Peers {
         self.ask_member(to, group, RequestPurpose::Nothing, &Request::Transact { group, messages });
     }
 
-    /// Sends a message about log starts to the leader of a group. It may be relayed: only a cluster
-    /// of level 6 has such messages, so all nodes on the route know them.
+    /// Sends a message about log starts to the leader of a group.
     pub(crate) fn tell_starts(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
         self.ask_member(to, group, RequestPurpose::Nothing, &Request::Starts { group, message });
     }
@@ -192,12 +189,10 @@ impl Peers {
         group: RaftGroupId,
         number: u64,
         request: &LogRequest,
-        may_relay: bool,
     ) -> bool {
         let asked = RequestPurpose::Schemas { number };
         let head = Request::Schemas { group, request: &[] };
-        (may_relay || !self.relay_routes.leads_to(to))
-            && self.ask_member_with(to, group, asked, &head, |out| request.encode(out), Vec::new())
+        self.ask_member_with(to, group, asked, &head, |out| request.encode(out), Vec::new())
     }
 
     /// Sends a message about queues to the leader of a group.

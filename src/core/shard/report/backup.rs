@@ -3,7 +3,6 @@
 use crate::shard::Shard;
 use crate::shard::peers::wire::admin_call::AdminCall;
 use crate::shard::peers::wire::backup::{GroupPacks, GroupPoint};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
 
 impl Shard {
@@ -52,9 +51,7 @@ impl Shard {
     /// For a backup: the Raft state of the group with the registry's topic, if it runs on this
     /// shard.
     pub fn schemas_point(&self) -> Option<GroupPoint> {
-        // Below this level, the group's leader may run a release that doesn't know this request.
-        let catalog = Some(self.catalog()).filter(|all| all.level() >= FeatureLevel::SCHEMAS);
-        let group = catalog?.topic(SCHEMAS_TOPIC.as_bytes())?.partitions[0].group;
+        let group = self.catalog().topic(SCHEMAS_TOPIC.as_bytes())?.partitions[0].group;
         self.group_points().find(|point| point.group == group)
     }
 }

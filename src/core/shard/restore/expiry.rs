@@ -51,7 +51,7 @@ impl Expired {
             };
             // Records that all queues have finished don't count as a loss. And
             // `hutong.retention.hold` is ignored, since it only delays a loss.
-            let rules = RetentionRules::new(topic, &topic.config, catalog.level(), false);
+            let rules = RetentionRules::new(topic, &topic.config, false);
             let cut = stored.cut(RetentionRules { drops_finished: false, ..rules }, |limit| {
                 let timestamp = limit.ms.map(|ms| now.saturating_sub(ms));
                 Retention { timestamp, bytes: limit.bytes }
@@ -64,7 +64,7 @@ impl Expired {
             counts.expired += end.0 - start.0;
             counts.all += partition.log_end().0 - start.0;
         }
-        let kept = catalog.broker_config().offsets_retention_ms(catalog.level());
+        let kept = catalog.broker_config().offsets_retention_ms();
         for (id, stored) in group.stores.consumer_groups.groups() {
             let mut offsets = stored.offsets.values();
             if offsets

@@ -7,7 +7,7 @@ use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 use crate::shard::peers::wire::admin_call;
-use crate::shard::peers::wire::admin_call::{AdminCall, LayoutChange, REMOVALS_FROM};
+use crate::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
 use crate::shard::peers::wire::loads::LoadsTold;
 use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 use hutong_protocol::model::release::PEER_PROTOCOL_OLDEST;
@@ -64,10 +64,9 @@ impl Shard {
                 Some(Err(self.cluster_work().starting().into()))
             }
             AdminCall::Loads => {
-                let is_older = self.peers.is_admin_client_before(reply.connection, REMOVALS_FROM);
                 let supply = self.controlling().and_then(|mut control| control.supply(now.time));
                 let told = LoadsTold { loads: self.loads_for_replicas(), supply };
-                Some(Ok(told.encode(if is_older { PEER_PROTOCOL_OLDEST } else { REMOVALS_FROM })))
+                Some(Ok(told.encode()))
             }
             AdminCall::LostTopics { node } => {
                 let lost =

@@ -163,10 +163,9 @@ impl Shard {
     /// Proposes the node's options if the catalog lacks them. The shard must have the catalog.
     #[inline]
     fn offer_options(&mut self, now: Now) {
-        if self.cluster.must_compare_options(now.time)
-            && let Some(OptionsComparison { keeps_more, command }) =
-                self.cluster_work().compare_options(now)
-        {
+        if self.cluster.must_compare_options(now.time) {
+            let OptionsComparison { keeps_more, command } =
+                self.cluster_work().compare_options(now);
             self.storage.read_barrier.lacks_options = keeps_more;
             if let Some(command) = command {
                 let waiter = CommandWaiter::FirstSettings { at: now.time };

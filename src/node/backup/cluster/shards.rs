@@ -329,7 +329,6 @@ impl Shards for Asking<'_> {
     }
 
     fn ask_for_schemas(&mut self, shard: usize) -> Option<Vec<GroupPoint>> {
-        // A node of an earlier release refuses the question. Its cluster has no registry yet.
         let answer = self.found.answers[shard].shard.admin_call(&AdminCall::SchemasPoint).ok()?;
         GroupPoint::decode_all(&answer).ok()
     }

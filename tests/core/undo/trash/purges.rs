@@ -7,11 +7,9 @@ use hutong_core::shard::peers::wire::admin_call::LayoutChange;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::trash_fields::{Deletion, TopicFate};
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::release::FeatureLevel;
-use hutong_testkit::admin::{On, raise_to, set};
 use hutong_testkit::requests::{create_topic, delete_topics};
 use hutong_testkit::transactions::Layout;
-use hutong_testkit::{Cluster, Node, Outcome};
+use hutong_testkit::{Cluster, Outcome};
 
 use super::{
     DELETE_ENABLE, TRASH_MS, create, delete, in_trash, listed, purge_request, put, replace,
@@ -250,19 +248,4 @@ fn a_mirrors_copy_only_comes_back_under_its_own_name() {
     let id = delete(cluster, "copy");
     assert_eq!(try_restore(cluster, id, "other", None), ErrorCode::INVALID_TOPIC_EXCEPTION);
     assert_eq!(try_restore(cluster, id, "copy", None), ErrorCode::NONE);
-}
-
-#[test]
-fn below_level_6_a_deletion_is_final_and_the_settings_name_the_upgrade() {
-    let mut node = Node::plain_at(FeatureLevel::FLOOR).with_topic("old").with_topic("new");
-    let cluster = &mut node.cluster;
-    assert!(!listed(cluster, 0).is_on);
-    assert_eq!(fate(cluster, "old", Deletion::Usual), Ok(Some(TopicFate::NoTrash)));
-    for on in [On::Cluster, On::Topic("new")] {
-        let answer = cluster.call(0, 1, &set(on, DELETE_ENABLE, "false")).responses.remove(0);
-        assert!(answer.error_message.unwrap().contains("'hutong cluster upgrade'"));
-    }
-    assert_eq!(cluster.call(0, 1, &raise_to(6)).error_code, 0);
-    delete(cluster, "new");
-    assert_eq!(in_trash(cluster), ["new"]);
 }

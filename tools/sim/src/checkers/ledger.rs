@@ -26,8 +26,6 @@ pub struct Ledger {
     /// Dead letters that weren't checked yet. They are only looked for if there are share groups.
     pub letters: Vec<Letter>,
     pub has_letters: bool,
-    /// Whether every leader of the run counts the age of records from their arrival, too.
-    pub counts_arrivals: bool,
     /// Whether a mirror may leave offsets out.
     pub has_gaps: bool,
     /// The committed journal records about objects in the bucket that weren't checked yet.

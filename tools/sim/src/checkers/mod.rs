@@ -30,8 +30,7 @@
 //!   the protocols.
 //! - A log start passes a record that no retention lets go, if compaction has taken that record on
 //!   some node.
-//! - A record's age counts from its write if its timestamp lay in the future. It counts from the
-//!   timestamp alone if the cluster was formed below level 6.
+//! - A record's age counts from its write if its timestamp lay in the future.
 //! - A damaged block isn't repaired, if its node knows that a committed pack has all its records.
 //! - A consumer is sent to a node of another rack, if that node has led the partition and the
 //!   sender hasn't served it as its leader since the request.

@@ -18,7 +18,6 @@ use crate::checkers::placement::Finished;
 use crate::kafka::{Record, Role};
 use crate::machine::replicas;
 use hutong_protocol::model::ids::PartitionKey;
-use hutong_protocol::model::release::FeatureLevel;
 
 impl Checker<'_> {
     /// Checks the records that were committed since the last call, and the moves that have ended.
@@ -51,7 +50,7 @@ impl Checker<'_> {
         let placement = &self.checks.consensus.placement;
         if let Some(catalog) = placement.catalog() {
             for moving in catalog.moves() {
-                self.checks.packs.on_move(moving, catalog.level() >= FeatureLevel::SOURCE_ENDS);
+                self.checks.packs.on_move(moving);
             }
         }
         (self.report.moves.reopened, self.report.moves.cancelled) =

@@ -72,11 +72,10 @@ impl Packs {
         self.ends_at.range((key, 0)..(key, time)).next_back().map_or(Offset(0), |(_, end)| *end)
     }
 
-    /// Notes how far a moving partition is in the bucket, unless its move is known already. The
-    /// target is only told that if the cluster `has_level` for it.
-    pub fn on_move(&mut self, moving: &Move, has_level: bool) {
+    /// Notes how far a moving partition is in the bucket, unless its move is known already.
+    pub fn on_move(&mut self, moving: &Move) {
         let end = self.end(moving.from).max(self.end_before_move(moving.from));
-        self.ends_before_move.entry(moving.copy).or_insert(if has_level { end } else { Offset(0) });
+        self.ends_before_move.entry(moving.copy).or_insert(end);
     }
 
     fn end_before_move(&self, key: PartitionKey) -> Offset {

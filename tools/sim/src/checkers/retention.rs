@@ -65,12 +65,12 @@ impl Checker<'_> {
     }
 
     /// The earliest time of day that the nodes may take for a record's arrival. A move doesn't
-    /// change it. `None` if a leader may have gone by the timestamp alone.
+    /// change it.
     fn arrived(&self, key: PartitionKey, offset: i64) -> Option<i64> {
         let ledger = &self.checks.consensus.ledger;
         let placement = &self.checks.consensus.placement;
         let keys = std::iter::successors(Some(key), |key| placement.sources.get(key).copied());
         let first = keys.filter_map(|key| ledger.history(key)?.arrived(offset)).min()?;
-        ledger.counts_arrivals.then_some(first - PRECISION_MS)
+        Some(first - PRECISION_MS)
     }
 }

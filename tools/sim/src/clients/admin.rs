@@ -82,9 +82,7 @@ impl Admin {
             settings.push((bound, world.random.pick(&[0, 1, 1000, 1000, -2]).to_string()));
             settings.push(("remote.storage.enable", "true".into()));
         }
-        // The settings need the same level as the trash.
-        let is_checked =
-            world.checks.schemas.is_on && world.has_trash(id) && world.random.chance(70);
+        let is_checked = world.checks.schemas.is_on && world.random.chance(70);
         if is_checked {
             settings.push((VALUE_CHECK, "id".into()));
         }

@@ -22,7 +22,6 @@ use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{lone_record, new_topic, produce_request};
 use crate::kafka::{RecordId, Reply, What, response, text};
 use crate::world::World;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// The name of the topic, and of its group.
 const NAME: &str = "growing";
@@ -65,13 +64,10 @@ impl Grower {
         let place = link.place(world)?;
         // A shard is only asked about the partitions that it has heard of.
         let catalog = world.running(place)?.shard.catalog();
-        let level = catalog.level();
         let Some(topic) = catalog.topic(NAME.as_bytes()) else {
-            if level >= FeatureLevel::SAFE_DEFAULTS {
-                let settings = [("retention.ms", "-1".to_owned())];
-                let request = new_topic(NAME, PARTITIONS_FIRST as i32, &settings, TIMEOUT_MS);
-                world.ask(connection, 7, What::Reuse, None, &request);
-            }
+            let settings = [("retention.ms", "-1".to_owned())];
+            let request = new_topic(NAME, PARTITIONS_FIRST as i32, &settings, TIMEOUT_MS);
+            world.ask(connection, 7, What::Reuse, None, &request);
             return None;
         };
         let id = topic.id.0;

@@ -132,7 +132,7 @@ impl Producer {
 
     fn send_new(&mut self, world: &mut World, id: u64, target: &Target) {
         // Every second producer sends a backlog, which is older than any retention by age here.
-        let is_late = self.number % 2 == 1 && world.checks.consensus.ledger.counts_arrivals;
+        let is_late = self.number % 2 == 1;
         let timestamp = world.timestamp(target.place.node) - if is_late { BACKLOG_MS } else { 0 };
         let random = &mut world.random;
         let mut sent = Vec::new();

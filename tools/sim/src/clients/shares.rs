@@ -17,7 +17,6 @@ use crate::kafka::{Reply, What, response, text, wire};
 use crate::world::{Phase, World};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share::{ACKNOWLEDGE_KEY, FLAGS_FROM, Flags, Verdict, add_flags};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// After these errors, a request to alter offsets can have no effect any more.
 const UNALTERED: [ErrorCode; 2] =
@@ -59,13 +58,6 @@ impl Subscriber {
             self.stage = Stage::ChooseTopic;
         }
         if let Stage::ChooseTopic = self.stage {
-            // The defaults only keep jobs from level 6 on. A leader that knows of a later
-            // subscription also knows of that level.
-            if self.group.letters != LetterSettings::TopicAndCopies
-                && world.checks.consensus.level() < FeatureLevel::SAFE_DEFAULTS
-            {
-                return None;
-            }
             let mut topics = world.topics.by_name.values().filter(|topic| topic.is_usable());
             let topic = topics.find(|topic| !self.subscribed.contains(&topic.name))?;
             // A longest delay would add to the retention, which another check knows.

@@ -168,7 +168,6 @@ impl Behaviour for Swapper {
             }
         } else if (world.is_loaded() || !own.trashed.is_empty())
             && let Some(connection) = link.roam(world, 100)
-            && world.has_trash(connection)
         {
             self.change(world, connection, &own);
         }

@@ -58,7 +58,7 @@ impl Behaviour for Undoer {
         {
             return again;
         }
-        let Some(connection) = link.roam(world, 50).filter(|id| world.has_trash(*id)) else {
+        let Some(connection) = link.roam(world, 50) else {
             return again;
         };
         self.sent_at = world.now;

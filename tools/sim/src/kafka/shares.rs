@@ -40,7 +40,7 @@ pub struct ShareGroup {
 /// What the settings of a share group say about its dead letters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LetterSettings {
-    /// They name a topic and ask for copies, as a group below level 6 must to keep its jobs.
+    /// They name a topic and ask for copies.
     TopicAndCopies,
     Topic,
     /// Nothing, so the cluster makes topics for the letters.

@@ -144,7 +144,6 @@ impl World {
             plan,
         };
         let nodes = node_ids(&world.plan);
-        world.checks.consensus.ledger.counts_arrivals = !world.releases.may_rise();
         world.checks.consensus.begin(world.plan.groups, &nodes, world.releases.formed);
         for host in &mut world.hosts {
             host.disk.mark(world.releases.formed);

@@ -5,7 +5,6 @@ use crate::base::ShardAddress;
 use crate::checkers::placement::Removal;
 use crate::world::World;
 use hutong_core::metadata::TrashChange;
-use hutong_protocol::model::release::FeatureLevel;
 
 impl World {
     /// Checks the commands that were committed in a shard's turn, and then the shard's own trash.
@@ -49,12 +48,5 @@ impl World {
         if let Some(topic) = self.topics.by_id_mut(id) {
             topic.doomed = true;
         }
-    }
-
-    /// Whether a deletion by this connection goes into the trash. Its shard may not have heard of
-    /// the cluster's level yet.
-    pub fn has_trash(&mut self, connection: u64) -> bool {
-        let running = self.running(self.connections[&connection].place);
-        running.is_some_and(|running| running.shard.catalog().level() >= FeatureLevel::TRASH)
     }
 }

@@ -66,7 +66,7 @@ impl Cluster {
             change(config);
             set_level(config, FeatureLevel::FLOOR);
         });
-        // A checkpoint would have the places of level 5.
+        // A checkpoint would have the places of the floor.
         let is_checkpoint = |output: &Output| matches!(output, Output::WriteCheckpoint { .. });
         (0..count).for_each(|node| cluster.hang(node, is_checkpoint));
         cluster.run_until(|cluster| cluster.ready == count);

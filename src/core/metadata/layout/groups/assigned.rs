@@ -6,8 +6,6 @@
 use crate::metadata::layout::{GroupPlace, Layout, NodeState};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
 
-/// How many groups a node may hold for each of its shards, below `FeatureLevel::ASSIGNMENTS`.
-const EARLIER_PER_SHARD: usize = 8;
 /// How many groups a node may hold for each of its shards, if a new group is needed because none
 /// lies on the named nodes.
 const NEEDED_PER_SHARD: usize = 64;
@@ -60,17 +58,7 @@ impl Layout {
         shard.0 >= shards || shard_of_group(group, shards) == shard
     }
 
-    /// The layout with one more group on these nodes, below `FeatureLevel::ASSIGNMENTS`.
-    /// `check_holders` has accepted them.
-    ///
-    /// # Errors
-    /// A message for the client, if the cluster or one of the nodes has too many groups.
-    pub(in crate::metadata) fn with_group_on(&self, nodes: &[NodeId]) -> Result<Layout, String> {
-        self.with_group_within(nodes, EARLIER_PER_SHARD)
-    }
-
-    /// The layout with one more group on these nodes, on which no group lies yet. It is used from
-    /// `FeatureLevel::ASSIGNMENTS` on.
+    /// The layout with one more group on these nodes, on which no group lies yet.
     pub(in crate::metadata) fn with_needed_group_on(
         &self,
         nodes: &[NodeId],
@@ -107,7 +95,15 @@ impl Layout {
         None
     }
 
-    fn with_group_within(&self, nodes: &[NodeId], per_shard: usize) -> Result<Layout, String> {
+    /// The layout with one more group on these nodes, which `check_holders` has accepted.
+    ///
+    /// # Errors
+    /// A message for the client, if the cluster or one of the nodes has too many groups.
+    pub(in crate::metadata) fn with_group_within(
+        &self,
+        nodes: &[NodeId],
+        per_shard: usize,
+    ) -> Result<Layout, String> {
         if !self.has_room_on(nodes, per_shard) {
             let why = "No Raft group lies on these nodes, and they have no room for another: name \
                        the nodes of a group that 'hutong cluster status' shows.";

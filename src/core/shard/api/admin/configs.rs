@@ -30,7 +30,6 @@ use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::admin_fields::{LOSSES_TAG, ONLY_SET_TAG};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::letters;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::ResourceKind;
 use hutong_protocol::security::names::PeerSecurity;
 
@@ -176,7 +175,7 @@ impl Admin<'_> {
                 check_group(name)?;
                 let catalog = &self.control.catalog;
                 let mut all = catalog.group_configs().describe(name, catalog.broker_config());
-                all.extend(catalog.describe_letter_topics(name));
+                all.push(catalog.describe_letter_topics(name));
                 Ok(all)
             }
             kind => Err(unknown_kind(kind)),
@@ -203,7 +202,6 @@ impl Admin<'_> {
             replicas_of_topics: catalog.copies_default(),
             coordinators: layout.formed_groups,
             replicas_of_coordinators: replicas.filter(|count| *count > 0).min().unwrap_or(1),
-            has_old_defaults: catalog.level() < FeatureLevel::SAFE_DEFAULTS,
         }
     }
 

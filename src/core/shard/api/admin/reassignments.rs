@@ -32,7 +32,6 @@ use hutong_protocol::kafka::move_fields::{ListedMove, Listing, MoveGoal, MovePro
 use hutong_protocol::limits::MOVES_MAX;
 use hutong_protocol::model::ids::{RaftGroupId, ShardId};
 use hutong_protocol::model::moves::Cancellation;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// A partition in the response to ListPartitionReassignments.
@@ -291,12 +290,7 @@ impl Admin<'_> {
             let why = "Name at least one broker, and no negative id.".to_owned();
             return Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why));
         };
-        Ok(match self.control.catalog.level() >= FeatureLevel::ASSIGNMENTS {
-            true => MoveTarget::Brokers(assignment),
-            false => {
-                MoveTarget::Nodes { nodes: assignment.nodes(), shard: assignment.leading_shard() }
-            }
-        })
+        Ok(MoveTarget::Brokers(assignment))
     }
 
     /// If the cluster has one node and the request names one broker: the Raft group on that broker

@@ -29,7 +29,6 @@ use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::trash_fields::{Deletion, Restore, TopicFate};
 use hutong_protocol::model::ids::TopicId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// The first version of CreateTopics whose response has the topic's settings.
@@ -255,7 +254,6 @@ impl Admin<'_> {
         if deletion == Some(Deletion::Purge) {
             return self.purge_topics(request_context, &request);
         }
-        let has_trash = self.control.catalog.level() >= FeatureLevel::TRASH;
         let by_name = |name: &TopicName| (Some(name.clone()), TopicId(*Uuid::nil().as_bytes()));
         let wanted: Vec<(Option<TopicName>, TopicId)> = if request_context.version()
             >= DELETE_BY_ID_FROM
@@ -303,12 +301,12 @@ impl Admin<'_> {
                 .with_error_code(code.code())
                 .with_error_message(message);
             if deletion.is_some() {
-                (if has_trash { TopicFate::Gone } else { TopicFate::NoTrash }).tag(&mut result);
+                TopicFate::Gone.tag(&mut result);
             }
             results.push(result);
             commands.push((topic.is_some() && is_allowed && !again).then(|| {
                 let terms = terms.clone();
-                match has_trash && !matches!(deletion, Some(Deletion::Final | Deletion::Forced)) {
+                match !matches!(deletion, Some(Deletion::Final | Deletion::Forced)) {
                     true => {
                         Command::Trash(TrashChange::Put { id, terms, at: TrashChange::UNDATED })
                     }

@@ -18,7 +18,6 @@ use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::trash_fields::{DeletedTopic, Restore, TopicFate, Trash};
 use hutong_protocol::model::ids::TopicId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::ResourceKind;
 
 impl Admin<'_> {
@@ -28,7 +27,7 @@ impl Admin<'_> {
         let all = catalog.trash().iter();
         let visible = all.filter(|trashed| self.rights().sees_topic(&trashed.topic.name));
         let topics = visible.map(|trashed| self.describe_trashed(trashed)).collect();
-        Trash { is_on: catalog.level() >= FeatureLevel::TRASH, topics }
+        Trash { is_on: true, topics }
     }
 
     fn describe_trashed(&self, trashed: &Trashed) -> DeletedTopic {

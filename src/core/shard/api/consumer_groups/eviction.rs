@@ -60,7 +60,7 @@ impl Coordination<'_> {
     }
 
     fn do_offsets_expire(&self) -> bool {
-        self.catalog.broker_config().offsets_retention_ms(self.catalog.level()).is_some()
+        self.catalog.broker_config().offsets_retention_ms().is_some()
     }
 
     /// Records that the groups of the new protocol whose last members have left were in use until

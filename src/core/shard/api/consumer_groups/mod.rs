@@ -52,7 +52,6 @@ use hutong_protocol::limits::{
     CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MemorySizes,
 };
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::acl::ResourceKind;
 use hutong_protocol::security::audit::AuditEvent;
@@ -292,9 +291,7 @@ impl Coordination<'_> {
         if self.state.guesses.next_deadline().is_some_and(|at| at <= self.now.time) {
             self.announce_guesses();
         }
-        if self.catalog.level() >= FeatureLevel::SAFE_DEFAULTS {
-            self.poll_stores();
-        }
+        self.poll_stores();
     }
 
     /// Does the maintenance of stored consumer groups that can't wait for the next check for

@@ -21,7 +21,6 @@ use crate::coordinator::store::ReadTopic;
 use crate::coordinator::{ClassicState, StoredGroup};
 use crate::metadata::{Catalog, Topic};
 use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// The partitions that were added after a group began to read their topic, and in which it has no
 /// committed offset.
@@ -129,19 +128,15 @@ pub(super) fn unrecorded(catalog: &Catalog, stored: &StoredGroup) -> Vec<(FirstK
         .filter_map(|key| topic_of(catalog, *key))
         .chain(classic.filter_map(|(name, _)| catalog.topic(name.as_bytes())))
         .chain(modern.filter_map(|(id, _)| catalog.topic_by_id(&id)));
-    unrecorded_among(catalog, Some(stored), topics)
+    unrecorded_among(Some(stored), topics)
 }
 
 /// Those of `topics` that aren't yet recorded as read by a group, each with its number of
 /// partitions.
 fn unrecorded_among<'a>(
-    catalog: &Catalog,
     stored: Option<&StoredGroup>,
     topics: impl Iterator<Item = &'a Topic>,
 ) -> Vec<(FirstKey, i32)> {
-    if catalog.level() < FeatureLevel::SAFE_DEFAULTS {
-        return Vec::new();
-    }
     let missing = topics.filter(|topic| stored.is_none_or(|group| reading(group, topic).is_none()));
     let sizes = missing.map(|topic| (key_of_topic(topic), topic.partitions.len() as i32));
     Vec::from_iter(BTreeMap::from_iter(sizes))
@@ -172,7 +167,7 @@ impl Coordination<'_> {
         keys: impl Iterator<Item = FirstKey>,
     ) -> Vec<(FirstKey, i32)> {
         let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.group(id);
-        unrecorded_among(self.catalog, stored, keys.filter_map(|key| topic_of(self.catalog, key)))
+        unrecorded_among(stored, keys.filter_map(|key| topic_of(self.catalog, key)))
     }
 
     /// If `answer` gives a member an assignment, records that its group reads these topics. The
@@ -199,7 +194,7 @@ impl Coordination<'_> {
             _ => return,
         };
         let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.group(id);
-        let begun = unrecorded_among(catalog, stored, topics.into_iter());
+        let begun = unrecorded_among(stored, topics.into_iter());
         self.begin_topics(raft_group, id, begun);
     }
 

@@ -4,11 +4,11 @@
 //! useful for as long as its partition exists, so by default only the offsets of deleted topics are
 //! deleted. A group is deleted, too, once nothing is left of it.
 //!
-//! Offsets expire as in Kafka if `offsets.retention.minutes` or their commit says so, and below
-//! feature level 6. If a group has no members, the retention time begins when the last one left. It
-//! begins at the commit for consumers that never were members, and for groups of the new protocol.
-//! It also begins at the commit for topics that a group's members no longer read. An offset doesn't
-//! expire while an open transaction has a pending offset for the same partition.
+//! Offsets expire as in Kafka if `offsets.retention.minutes` or their commit says so. If a group
+//! has no members, the retention time begins when the last one left. It begins at the commit for
+//! consumers that never were members, and for groups of the new protocol. It also begins at the
+//! commit for topics that a group's members no longer read. An offset doesn't expire while an open
+//! transaction has a pending offset for the same partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -189,7 +189,7 @@ impl Coordination<'_> {
     }
 
     fn is_past(&self, key: FirstKey, offset: &CommittedOffset, since: i64) -> bool {
-        let retention_ms = self.catalog.broker_config().offsets_retention_ms(self.catalog.level());
+        let retention_ms = self.catalog.broker_config().offsets_retention_ms();
         let kept_ms = offset.expiry(since, retention_ms).map(|until| until.saturating_sub(since));
         let proof = self.read_barrier.proof(self.now).filter(|proof| !proof.spares(key));
         proof.and_then(|proof| proof.ago(kept_ms)).is_some_and(|then| since <= then)

@@ -14,7 +14,6 @@ use crate::transactions;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::moves::Cancellation;
 use hutong_protocol::model::position::{LogIndex, Term};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// The latest offer for a copy, until it is answered.
@@ -42,7 +41,7 @@ enum ArrivalStage {
 
 impl Moving<'_> {
     /// Notes an offer for a group that this shard leads. It is dropped if this shard's catalog
-    /// doesn't have the move, or the level that the offer needs.
+    /// doesn't have the move.
     pub(super) fn on_offer(&mut self, target: RaftGroupId, envelope: Envelope) {
         let Envelope { from: source, copy, serial, body } = envelope;
         let is_known = self.catalog.move_to(copy).is_some_and(|moving| moving.target == target);
@@ -50,9 +49,6 @@ impl Moving<'_> {
         else {
             return;
         };
-        if !header.ends.is_empty() && self.catalog.level() < FeatureLevel::SOURCE_ENDS {
-            return;
-        }
         let term = log.replica.term();
         let stage = ArrivalStage::New { header, offer };
         self.state.offers.insert(copy, Offered { source, serial, target, term, stage });

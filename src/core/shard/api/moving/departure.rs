@@ -22,7 +22,6 @@ use hutong_protocol::limits::MOVE_PART_BYTES;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::moves::{Cancellation, Obstacle};
 use hutong_protocol::model::position::{Offset, Term};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// After this long without an answer, the source asks the target or the catalog again.
@@ -364,9 +363,6 @@ impl Moving<'_> {
         let log = &mut self.groups.get_mut(departure.placement.group).expect("it is led").log;
         departure.follow_fence(log, moving, now);
         departure.keep_deadline(moving.copy, deadline, now);
-        if deadline.is_some() && departure.decided.is_none() {
-            self.cancel_if_values_would_return(departure, moving);
-        }
         if departure.fenced.is_none() && departure.decided.is_none() {
             self.fence_if_ready(departure, moving);
         }
@@ -443,27 +439,6 @@ impl Moving<'_> {
         }
     }
 
-    /// Below level 6, a target can't be told that it must compact a copy before it serves it. So
-    /// for a topic with a compaction deadline, the move is cancelled once the copy may have values
-    /// that compaction has since removed at the source.
-    fn cancel_if_values_would_return(&mut self, departure: &mut Departure, moving: &Move) {
-        let log = self.led(departure.placement.group).expect("it is led");
-        let is_outdated = |partition| departure.outdated_until(log, partition) > Offset(0);
-        if self.catalog.level() < FeatureLevel::SOURCE_ENDS
-            && log.partitions.by_key(moving.from).is_some_and(is_outdated)
-        {
-            let copy = moving.copy;
-            let why = Cancellation::Deadline;
-            departure.decided = Some(MoveChange::Cancel { copy, why });
-            let line = format!(
-                "the copy of {} may have values that compaction has removed since: begin the move \
-                 again, or first run 'hutong cluster upgrade', after which such a move goes on",
-                departure.name
-            );
-            self.log(LogLevel::Warn, line);
-        }
-    }
-
     /// Offers the batches that were read to the target. If the read has failed, schedules a retry.
     fn on_read(
         &mut self,
@@ -534,9 +509,8 @@ impl Moving<'_> {
         if is_copied_range {
             (_, header.bytes_left) = sizes(log, partition, Some(departure.end));
         }
-        let has_level = self.catalog.level() >= FeatureLevel::SOURCE_ENDS;
         let found = self.catalog.stored_partition(partition.key);
-        let Some((topic, _)) = found.filter(|_| has_level && *offer != Offer::Nothing) else {
+        let Some((topic, _)) = found.filter(|_| *offer != Offer::Nothing) else {
             return header;
         };
         let has_deadline = topic.config.compaction.is_some_and(|rules| rules.has_deadline());

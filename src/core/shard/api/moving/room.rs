@@ -14,7 +14,6 @@ use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::output::Output;
 use hutong_protocol::model::position::Offset;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// On a disk that is fuller than this, a copy frees uploaded records at once, and doesn't keep them
 /// for `local.retention.*`.
@@ -98,8 +97,7 @@ impl Moving<'_> {
 
         // If the rest of the records isn't uploaded at the source either, and fits on the disks, it
         // needn't wait for uploads. The bucket may be down.
-        let is_rest_local =
-            self.catalog.level() >= FeatureLevel::SOURCE_ENDS && packed_at_source <= copy.log_end();
+        let is_rest_local = packed_at_source <= copy.log_end();
         if is_rest_local && !spaces.clone().any(|space| would_fill(space, header.bytes_left)) {
             return RangeRoom::Enough;
         }

@@ -49,8 +49,6 @@ pub(super) struct Call {
     pub records_left: usize,
     pub bytes_left: usize,
     pub has_records: bool,
-    /// Whether the request has `FROM_START_TAG`, with which a new queue begins at the log start.
-    pub from_start: bool,
     /// The index of the partition that the request reads first.
     pub first: usize,
     /// How many of its partitions the request has been through since it last woke.
@@ -148,7 +146,6 @@ impl Sharing<'_> {
             records_left: 0,
             bytes_left: 0,
             has_records: false,
-            from_start: false,
             first: 0,
             visited: 0,
             want: None,

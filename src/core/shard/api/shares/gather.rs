@@ -101,7 +101,7 @@ impl Sharing<'_> {
         if self.catalog.topic_by_id(&topic_id).is_none() {
             part.error = ErrorCode::UNKNOWN_TOPIC_ID;
         }
-        let mut spot = Spot::find(self.catalog, &group, part.named)?;
+        let spot = Spot::find(self.catalog, &group, part.named)?;
         if let Err(code) = self.rights().of(call.request_context.into()).letters(spot.topic) {
             if part.taken.acquired.is_empty() {
                 part.error = code;
@@ -116,7 +116,6 @@ impl Sharing<'_> {
             }
             return None;
         }
-        spot.from_start |= call.from_start;
         let place = spot.place;
         let committed_only = spot.config.committed_only;
         let read = |offsets, bytes_max, since| BrokerRead {

@@ -125,9 +125,7 @@ impl<'a> Sharing<'a> {
     /// Finds out where a queue's next dead letter would go, and changes nothing.
     fn outlook(&mut self, spot: &Spot<'_>) -> Outlook {
         if !spot.has_letters() {
-            let fate =
-                if spot.topic.config.takes_letters { JobFate::Stays } else { JobFate::Dropped };
-            return (fate, None);
+            return (JobFate::Stays, None);
         }
         let catalog = self.catalog;
         let group = spot.place.group;
@@ -171,8 +169,8 @@ impl<'a> Sharing<'a> {
         let rights = self.rights();
         let bookmark = bookmark_of(id);
         let named = catalog.group_configs().of_share(id).letter_topic.as_deref();
-        let made = catalog.describe_letter_topics(id).map(|setting| setting.value);
-        let made = made.as_deref().unwrap_or_default().split(',');
+        let made = catalog.describe_letter_topics(id).value;
+        let made = made.split(',');
         let all = made.filter(|name| Some(*name) != named).chain(named);
         let existing = all.filter(|name| catalog.topic(name.as_bytes()).is_some());
         let (seen, hidden): (Vec<_>, Vec<_>) = existing.partition(|name| rights.sees_topic(name));

@@ -8,9 +8,8 @@ use crate::queues::{LetterSource, Letters, QueueId};
 use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, ReadFor};
 use crate::shard::boundary::output::{LogLevel, Output};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::limits::{ENTRY_BYTES_TARGET, RECORD_BATCH_BYTES_MAX, STORED_BATCH_BYTES_MAX};
+use hutong_protocol::limits::ENTRY_BYTES_TARGET;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// How many batches of dead letters a Raft group writes in one turn.
 const LETTER_BATCHES_PER_TURN: usize = 4;
@@ -29,9 +28,7 @@ impl Spot<'_> {
     /// that topic. It does get one if the topic deletes finished records.
     pub(super) fn has_letters(&self) -> bool {
         let config = &self.topic.config;
-        self.letter_topic().is_some()
-            || self.level >= FeatureLevel::SAFE_DEFAULTS
-                && (!config.takes_letters || config.drops_finished)
+        self.letter_topic().is_some() || !config.takes_letters || config.drops_finished
     }
 
     /// Whether the queue's dead letters in `topic` contain copies of their records. If the source
@@ -39,8 +36,7 @@ impl Spot<'_> {
     /// automatically created dead-letter topic, since only that one keeps the same deadline.
     fn copies_into(&self, topic: &Topic) -> bool {
         self.config.letters_copy.unwrap_or_else(|| {
-            self.level >= FeatureLevel::SAFE_DEFAULTS
-                && (self.topic.config.deadline_ms().is_none() || topic.follows(self.topic))
+            self.topic.config.deadline_ms().is_none() || topic.follows(self.topic)
         })
     }
 }
@@ -214,17 +210,11 @@ impl<'a> Sharing<'a> {
             let group = spot.group;
             let source = &format!("{}/{}", self.cluster.id(), spot.topic.id);
             let origin = LetterSource { topic, partition: spot.partition, group, source };
-            // Below this feature level, nodes of release 0.5.0 may be present. They can't move a
-            // partition with a batch that is larger than producers may send.
-            let bytes_max = match spot.level >= FeatureLevel::SAFE_DEFAULTS {
-                true => STORED_BATCH_BYTES_MAX,
-                false => RECORD_BATCH_BYTES_MAX,
-            };
             self.state.lines.wake(spot.named(), group);
             spot.with_letters(self.groups, self.now, |live, env| {
                 let covered = found.covered.clone();
                 let now_ms = env.now.wallclock.0;
-                let batch = live.write_letters(origin, covered, found.batches(), now_ms, bytes_max);
+                let batch = live.write_letters(origin, covered, found.batches(), now_ms);
                 (batch.is_some(), batch.map(|batch| Letters { partition, batch }))
             })
         });

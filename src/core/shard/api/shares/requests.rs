@@ -19,7 +19,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::next_session_epoch;
 use hutong_protocol::kafka::job_fields::SENT_TAG;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
-use hutong_protocol::kafka::share::{CLOSING_EPOCH, FROM_START_TAG, Flags, OPENING_EPOCH, Verdict};
+use hutong_protocol::kafka::share::{CLOSING_EPOCH, Flags, OPENING_EPOCH, Verdict};
 use hutong_protocol::limits::{FETCH_WAIT_MS_MAX, SHARE_SESSIONS_MAX};
 use hutong_protocol::model::ids::TopicId;
 
@@ -65,7 +65,6 @@ impl Sharing<'_> {
         let (caller, mut call) = self.begin_call(request_context, &request.group_id);
         let wait_ms = request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX) as u32;
         call.deadline = self.now.time.after_ms(wait_ms);
-        call.from_start = request.unknown_tagged_fields.contains_key(&FROM_START_TAG);
         let session = self
             .check_names(&request.group_id, &request.member_id)
             .and_then(|names| check_fetch(request, flags, &said).map(|()| names))

@@ -11,7 +11,6 @@ use crate::shard::read::search::search_from;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::model::ids::TopicId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Now;
 
 /// A partition as requests name it.
@@ -30,14 +29,10 @@ pub(crate) struct Spot<'a> {
     subscription: &'a ShareSubscription,
     /// The version of the catalog.
     version: u64,
-    pub(super) level: FeatureLevel,
     /// Whether records before the queue's start offset would be deleted at once, although no share
     /// group has got them. That is so for the first share group of a topic that deletes finished
     /// records.
     pub(super) drops_skipped: bool,
-    /// Whether the queue begins at the first record, unless the group says where to begin. Below
-    /// [`FeatureLevel::SAFE_DEFAULTS`], a consumer must ask for that.
-    pub(super) from_start: bool,
 }
 
 /// Whether a queue has been started, or restarted, as the catalog requires. If not, this says at
@@ -93,9 +88,7 @@ impl<'a> Spot<'a> {
             config,
             subscription,
             version,
-            level: catalog.level(),
             drops_skipped: topic.config.drops_finished && is_first(),
-            from_start: catalog.level() >= FeatureLevel::SAFE_DEFAULTS,
         })
     }
 
@@ -148,7 +141,7 @@ impl<'a> Spot<'a> {
     /// Whether the queue's start offset is independent of when its first fetch comes, unlike with
     /// `latest`.
     pub(super) fn has_fixed_start(&self) -> bool {
-        let is_earliest = self.config.reset.map_or(self.from_start, |to| to == Reset::Earliest);
+        let is_earliest = self.config.reset.is_none_or(|to| to == Reset::Earliest);
         is_earliest || self.altered().is_some() || self.is_added()
     }
 
@@ -177,9 +170,8 @@ impl<'a> Spot<'a> {
             (Some(number), ..) if number >= self.number() => Start::Begun,
             (_, Some((_, offset)), _) => Start::At(within(partition, offset)),
             _ if self.is_added() => Start::At(first),
-            (.., None) if self.drops_skipped || self.from_start => Start::At(first),
-            (.., Some(Reset::Earliest)) => Start::At(first),
-            (.., None | Some(Reset::Latest)) => Start::At(end),
+            (.., None | Some(Reset::Earliest)) => Start::At(first),
+            (.., Some(Reset::Latest)) => Start::At(end),
             (.., Some(Reset::Ago(ms))) => {
                 let timestamp = now.wallclock.0.saturating_sub(ms).max(0);
                 match search_from(partition, &log.settled, partition.log_start(), timestamp) {
@@ -218,7 +210,6 @@ impl<'a> Spot<'a> {
             has_due_times: self.topic.config.has_due_times,
             expects_due_times: self.topic.config.delay_max_ms > 0,
             has_letters: self.has_letters(),
-            stores_dead: self.level >= FeatureLevel::SAFE_DEFAULTS,
             is_ordered: config.is_ordered,
             is_paused: config.is_paused,
             filter: config.filter.as_ref(),
@@ -260,11 +251,10 @@ impl<'a> Spot<'a> {
     }
 
     /// Whether the queue reports how many expired records are only kept because it hasn't finished
-    /// them. A node below [`FeatureLevel::SAFE_DEFAULTS`] may be unable to read such a report.
+    /// them.
     fn may_hold(&self) -> bool {
         let config = &self.topic.config;
-        self.level >= FeatureLevel::SAFE_DEFAULTS
-            && (config.keeps_unfinished || config.age_waits_for_queues(self.level))
+        config.keeps_unfinished || config.age_waits_for_queues()
     }
 
     /// Lets `work` change the queue. `None` unless this shard leads it, and it has begun.

@@ -3,7 +3,6 @@
 
 use super::Workspace;
 use crate::journal::format::RUN_BYTES;
-use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::replicated::Batch;
 use crate::shard::log::arrival_times::{Mark, RECORD_BYTES};
@@ -13,7 +12,6 @@ use hutong_protocol::kafka::mirror::arrival_of;
 use hutong_protocol::kafka::record_batch::{BatchHeader, batches};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 
 /// The most bytes that the arrival marks for this many queued batches take in an entry.
@@ -34,12 +32,9 @@ pub(super) fn note_late(
     partition: &mut Partition,
     from: Offset,
     workspace: &mut Workspace,
-    catalog: &Catalog,
     now: Wallclock,
 ) {
-    if catalog.level() >= FeatureLevel::SAFE_DEFAULTS
-        && let Some(mark) = partition.mark_late(from, now)
-    {
+    if let Some(mark) = partition.mark_late(from, now) {
         mark.encode_for(partition.key, &mut workspace.arrival_times);
     }
 }
@@ -51,10 +46,8 @@ pub(super) fn note_mirrored(
     from: Offset,
     all: &[u8],
     workspace: &mut Workspace,
-    catalog: &Catalog,
 ) {
-    if catalog.level() >= FeatureLevel::SAFE_DEFAULTS
-        && let Some(by) = arrival_of(all)
+    if let Some(by) = arrival_of(all)
         && batches(all).any(|(_, header)| oldest(&header) < by.0)
     {
         Mark { from, by }.encode_for(key, &mut workspace.arrival_times);

@@ -7,7 +7,6 @@
 
 use super::own::{self, OwnBatch};
 use super::{BatchFate, NONE, Workspace, arrival_times};
-use crate::metadata::Catalog;
 use crate::shard::log::Log;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::outcome::ProduceOutcome;
@@ -30,7 +29,6 @@ pub(super) fn place(
     log: &mut Log,
     workspace: &mut Workspace,
     number: usize,
-    catalog: &Catalog,
     now: Now,
 ) -> BatchFate {
     let queued = log.queue.get(number);
@@ -66,7 +64,7 @@ pub(super) fn place(
     }
     let index = own::run_of(key, slot, &log.partitions, workspace);
     own::add_with_offsets(all, index, workspace, now);
-    arrival_times::note_mirrored(key, from, all, workspace, catalog);
+    arrival_times::note_mirrored(key, from, all, workspace);
     let at = workspace.own.partition_point(|(of, _)| *of <= index);
     let epoch_base = log.queue.get(number).epoch_base;
     let copied = OwnBatch::Mirrored { batches: copied_range.slice(FROM_BYTES..), epoch_base };

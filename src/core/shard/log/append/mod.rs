@@ -254,7 +254,7 @@ fn decide(
                 let to = Destination { partition, gaps, catalog };
                 transactions::place_batch(leader, to, workspace, batch, bytes, number, now)
             }
-            Some(_) if batch.is_mirrored => mirror::place(log, workspace, number, catalog, now),
+            Some(_) if batch.is_mirrored => mirror::place(log, workspace, number, now),
             Some(partition) => {
                 let header = BatchHeader::read(log.queue.bytes_of(batch));
                 let header = header.expect("only batches that were checked are queued");
@@ -336,7 +336,7 @@ fn place(
         run.line.max_timestamp = run.line.max_timestamp.max(max_timestamp);
     }
     if arrival_times::oldest(header) < now.wallclock.0 - PRECISION_MS && !undated {
-        arrival_times::note_late(partition, base_offset, workspace, catalog, now.wallclock);
+        arrival_times::note_late(partition, base_offset, workspace, now.wallclock);
     }
     BatchFate::Append { base_offset, next: NONE }
 }

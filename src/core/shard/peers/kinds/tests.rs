@@ -181,10 +181,3 @@ fn each_request_has_the_bytes_that_other_releases_know() {
         assert!(has_example, "give {kind:?} an example in this file");
     }
 }
-
-#[test]
-fn a_request_goes_only_to_nodes_that_know_it() {
-    let quorum = Request::Quorum { group: GROUP };
-    assert!(!quorum.is_known_in(11) && quorum.is_known_in(12));
-    assert!(Request::Layout.is_known_in(11));
-}

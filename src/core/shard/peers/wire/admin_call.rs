@@ -6,7 +6,7 @@
 //! other. `trust` says which permission each request needs.
 //!
 //! Each request has a *stamp*: the lowest version of the protocol that its receiver must speak.
-//! Release 0.5.0 sends stamps from 7 on, so a stamp may be below `PEER_PROTOCOL_OLDEST`.
+//! Release 0.6.0 stamps most requests with 11, so a stamp may be below `PEER_PROTOCOL_OLDEST`.
 
 use std::collections::BTreeSet;
 
@@ -47,14 +47,6 @@ const BALANCE_LOADS: u8 = 18;
 const CANCEL_REMOVAL: u8 = 19;
 const LOST_TOPICS: u8 = 20;
 const SCHEMAS_POINT: u8 = 30;
-
-/// The first version of the protocol with [`AdminCall::SchemasPoint`].
-pub const SCHEMAS_FROM: u16 = 12;
-
-/// The first version of the protocol with [`LayoutChange::CancelRemoval`] and
-/// [`AdminCall::LostTopics`], and whose loads include pinned groups and disk use. Nodes of this
-/// version refuse to forget a node that is still a member of a group.
-pub const REMOVALS_FROM: u16 = 12;
 
 /// The message with which `node` refuses to change or back up its cluster, if the cluster's feature
 /// `level` is below the floor.
@@ -149,7 +141,7 @@ pub struct Formation {
 }
 
 impl LayoutChange {
-    fn encode(&self, version: u16, out: &mut Vec<u8>) {
+    fn encode(&self, out: &mut Vec<u8>) {
         match self {
             LayoutChange::Add { node, host, port } => {
                 put_node(ADD, *node, out);
@@ -176,7 +168,7 @@ impl LayoutChange {
             LayoutChange::BalanceLoads { epoch, loads } => {
                 out.push(BALANCE_LOADS);
                 out.extend(epoch.to_le_bytes());
-                put_loads(loads, version, out);
+                put_loads(loads, out);
             }
         }
     }
@@ -228,14 +220,6 @@ impl AdminCall {
     fn version(&self) -> u16 {
         match self {
             AdminCall::Foreign { version } => *version,
-            AdminCall::SchemasPoint => SCHEMAS_FROM,
-            AdminCall::LostTopics { .. }
-            | AdminCall::Change(LayoutChange::CancelRemoval { .. }) => REMOVALS_FROM,
-            AdminCall::Change(LayoutChange::BalanceLoads { loads, .. })
-                if !loads.pinned.is_empty() || !loads.disks.is_empty() =>
-            {
-                REMOVALS_FROM
-            }
             _ => PEER_PROTOCOL_OLDEST,
         }
     }
@@ -271,7 +255,7 @@ impl AdminCall {
                 out.push(RAISE);
                 out.extend(to.0.to_le_bytes());
             }
-            AdminCall::Change(change) => change.encode(self.version(), &mut out),
+            AdminCall::Change(change) => change.encode(&mut out),
             AdminCall::Files { group, question } => {
                 out.push(FILES);
                 out.extend(group.0.to_le_bytes());
@@ -319,10 +303,8 @@ impl AdminCall {
             }),
             REMOVE => AdminCall::Change(LayoutChange::Remove { node: node()? }),
             FORGET => AdminCall::Change(LayoutChange::Forget { node: node()? }),
-            CANCEL_REMOVAL if version >= REMOVALS_FROM => {
-                AdminCall::Change(LayoutChange::CancelRemoval { node: node()? })
-            }
-            LOST_TOPICS if version >= REMOVALS_FROM => AdminCall::LostTopics { node: node()? },
+            CANCEL_REMOVAL => AdminCall::Change(LayoutChange::CancelRemoval { node: node()? }),
+            LOST_TOPICS => AdminCall::LostTopics { node: node()? },
             DRAIN => {
                 AdminCall::Change(LayoutChange::Drain { node: node()?, drains: reader.u8()? != 0 })
             }
@@ -338,7 +320,11 @@ impl AdminCall {
             LOADS => AdminCall::Loads,
             BALANCE_LOADS => AdminCall::Change(LayoutChange::BalanceLoads {
                 epoch: reader.u64()?,
-                loads: loads::loads(&mut reader, version)?,
+                loads: match version {
+                    // Release 0.6.0 sends this stamp if it knows of no pinned groups and no disks.
+                    11 => loads::loads_of_groups(&mut reader)?,
+                    _ => loads::loads(&mut reader)?,
+                },
             }),
             FILES => AdminCall::Files {
                 group: reader.group()?,
@@ -346,7 +332,7 @@ impl AdminCall {
             },
             BACKUP_POINT => AdminCall::BackupPoint { hold_ms: reader.u32()? },
             PACKS => AdminCall::Packs,
-            SCHEMAS_POINT if version >= SCHEMAS_FROM => AdminCall::SchemasPoint,
+            SCHEMAS_POINT => AdminCall::SchemasPoint,
             PIN => AdminCall::Pin { backup: reader.u64()?, ms: reader.u32()? },
             LOST => AdminCall::Lost { group: reader.group()?, number: reader.u32()? },
             ENDS => AdminCall::Ends { group: RaftGroupId(reader.u32()?), from: reader.u32()? },
@@ -461,54 +447,50 @@ mod tests {
         }
     }
 
-    /// Release 0.5.0 stamps each request with the first version that had it. It accepts stamps up
-    /// to 11.
+    /// Release 0.6.0 stamps these requests with 11, and accepts stamps up to 12.
     #[test]
-    fn requests_have_the_bytes_of_release_0_5_0() {
+    fn requests_have_the_bytes_of_release_0_6_0() {
         let node = NodeId(4);
         let group = RaftGroupId(3);
         let level = FeatureLevel(5);
         let change = AdminCall::Change;
-        let examples: [(u8, &[u8], AdminCall); 17] = [
+        let examples: [(&[u8], AdminCall); 16] = [
             (
-                8,
                 b"\x01\x04\0\0\0\x01\0c\x05\0",
                 AdminCall::Join { cluster_id: "c".into(), node, level },
             ),
             (
-                7,
                 b"\x02\x04\0\0\0\x01\0h\x09\0",
                 change(LayoutChange::Add { node, host: "h".into(), port: 9 }),
             ),
-            (7, b"\x03\x04\0\0\0", change(LayoutChange::Remove { node })),
-            (7, b"\x04\x04\0\0\0", change(LayoutChange::Forget { node })),
-            (7, b"\x05\x04\0\0\0\x01", change(LayoutChange::Drain { node, drains: true })),
-            (7, b"\x06\x02\0\0\0\x03\0", change(LayoutChange::AddGroups { count: 2, copies: 3 })),
-            (7, b"\x07\x03\0\0\0\x04\0\0\0", change(LayoutChange::Transfer { group, to: node })),
-            (7, b"\x08\x03\0\0\0\x09\0\0\0", AdminCall::Ends { group, from: 9 }),
-            (8, b"\x09\x05\0", AdminCall::Raise { to: level }),
-            (8, b"\x0a", AdminCall::Stats),
-            (9, b"\x0c\x03\0\0\0\0", AdminCall::Files { group, question: FileQuestion::List }),
-            (9, b"\x0d\x09\0\0\0", AdminCall::BackupPoint { hold_ms: 9 }),
-            (10, b"\x0e", AdminCall::Packs),
-            (10, b"\x0f\x07\0\0\0\0\0\0\0\x09\0\0\0", AdminCall::Pin { backup: 7, ms: 9 }),
-            (10, b"\x10\x03\0\0\0\x09\0\0\0", AdminCall::Lost { group, number: 9 }),
-            (11, b"\x11", AdminCall::Loads),
-            (
-                11,
-                b"\x12\x07\0\0\0\0\0\0\0\0\0",
-                change(LayoutChange::BalanceLoads { epoch: 7, loads: Loads::default() }),
-            ),
+            (b"\x03\x04\0\0\0", change(LayoutChange::Remove { node })),
+            (b"\x04\x04\0\0\0", change(LayoutChange::Forget { node })),
+            (b"\x05\x04\0\0\0\x01", change(LayoutChange::Drain { node, drains: true })),
+            (b"\x06\x02\0\0\0\x03\0", change(LayoutChange::AddGroups { count: 2, copies: 3 })),
+            (b"\x07\x03\0\0\0\x04\0\0\0", change(LayoutChange::Transfer { group, to: node })),
+            (b"\x08\x03\0\0\0\x09\0\0\0", AdminCall::Ends { group, from: 9 }),
+            (b"\x09\x05\0", AdminCall::Raise { to: level }),
+            (b"\x0a", AdminCall::Stats),
+            (b"\x0c\x03\0\0\0\0", AdminCall::Files { group, question: FileQuestion::List }),
+            (b"\x0d\x09\0\0\0", AdminCall::BackupPoint { hold_ms: 9 }),
+            (b"\x0e", AdminCall::Packs),
+            (b"\x0f\x07\0\0\0\0\0\0\0\x09\0\0\0", AdminCall::Pin { backup: 7, ms: 9 }),
+            (b"\x10\x03\0\0\0\x09\0\0\0", AdminCall::Lost { group, number: 9 }),
+            (b"\x11", AdminCall::Loads),
         ];
-        for (stamp, fields, call) in examples {
-            let stamped = |stamp| [&b"HUTONG\x7f\xfe"[..], &[stamp, 0], fields].concat();
-            assert_eq!(call.encode(), stamped(11), "{call:?}");
-            assert_eq!(AdminCall::decode(&stamped(stamp)), Ok(call));
+        let stamped = |stamp, fields: &[u8]| [&b"HUTONG\x7f\xfe"[..], &[stamp, 0], fields].concat();
+        for (fields, call) in examples {
+            assert_eq!(call.encode(), stamped(12, fields), "{call:?}");
+            assert_eq!(AdminCall::decode(&stamped(11, fields)), Ok(call));
         }
+        let balance = change(LayoutChange::BalanceLoads { epoch: 7, loads: Loads::default() });
+        let fields = b"\x12\x07\0\0\0\0\0\0\0\0\0\0\0\0\0";
+        assert_eq!(balance.encode(), stamped(12, fields));
+        assert_eq!(AdminCall::decode(&stamped(11, &fields[..11])), Ok(balance));
     }
 
     #[test]
-    fn a_node_that_joins_is_answered_in_the_bytes_of_release_0_5_0() {
+    fn a_node_that_joins_is_answered_in_the_bytes_of_release_0_6_0() {
         let level = FeatureLevel::FIRST;
         let formation = Formation { nodes: vec![NodeId(1)], groups: 6, segment_bytes: 9, level };
         let formed = Joining::Formed { formation, nodes: Vec::new() };
