@@ -1,11 +1,11 @@
 """Starts a broker on a release's data directories, and looks for all that was stored. `open` runs it:
 
-    check.py COMMIT lone|three|backup|bucket|copy FIRST_PORT
+    check.py COMMIT lone|three|backup|bucket|copy|logins FIRST_PORT
 
-The nodes rise to level 5 by themselves at their first start. It compares, aborts the open transaction, raises the level to the newest,
+The nodes rise to the floor by themselves at their first start. It compares, aborts the open transaction, raises the level to the newest,
 restarts and compares again. Then it uses the queues and the mirrored topic, if there are any. A restore aborts the transaction itself, so a
-backup is compared once. The shape `bucket` is restored from the bucket alone, and `copy` from what `hutong backup` made. Release 0.5.0
-has stored other things, which level_5.py checks.
+backup is compared once. The shape `bucket` is restored from the bucket alone, and `copy` from what `hutong backup` made. The releases
+0.5.0 and 0.6.0 have stored other things, which level_5.py and level_6.py check.
 
 Timeouts of transactions and backoffs have 31 bits, so those here have 23 days. After them the transaction is found aborted, only the
 second comparison is made, and the jobs that were in their backoff must be delivered. So must each reminder, from its day on.
@@ -24,6 +24,7 @@ from typing import Any
 
 import level_4
 import level_5
+import level_6
 from confluent_kafka import Producer
 from nodes import HUTONG, SECONDS, Nodes, now, offline, wait
 from stored import QUEUES, Stored, client, delivered, differences, everything, records, tool_as
@@ -149,14 +150,23 @@ def check(work: Path, first_port: int, folder: Path, shape: str, wanted: Stored)
         nodes.stop(signal.SIGKILL)
 
 
+def count_records(expected: dict[str, Any]) -> int:
+    if "rest" in expected:
+        return sum(len(topic["records"]) for topic in expected["topics"].values())
+    if "letters by user" in expected:
+        return len(expected["letters by user"]["keeper"])
+    return sum(map(len, expected.get("wanted", expected)["records"].values()))
+
+
 def main(release: str, shape: str, port: str) -> None:
     folder = Path(__file__).parent / release
-    expected = json.loads(gzip.decompress((folder / f"{'three' if shape == 'three' else 'lone'}.json.gz").read_bytes()))
-    has_level_5 = "wanted" in expected
-    count = sum(map(len, expected.get("wanted", expected)["records"].values()))
+    name = shape if shape in ("three", "logins") else "lone"
+    expected = json.loads(gzip.decompress((folder / f"{name}.json.gz").read_bytes()))
+    check_release = {"7c5deea": level_5.check, "2de45db": level_6.check}.get(release, check)
+    count = count_records(expected)
     is_right = True
     with tempfile.TemporaryDirectory() as work:
-        for line in (level_5.check if has_level_5 else check)(Path(work), int(port), folder, shape, expected):
+        for line in check_release(Path(work), int(port), folder, shape, expected):
             print(f"FAIL {release} {shape}: {line}", flush=True)
             is_right = False
     if not is_right:

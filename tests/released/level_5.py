@@ -244,8 +244,8 @@ def check_lone(nodes: Nodes, is_backup: bool, wanted: Stored, later: dict[str, A
 def check_three(nodes: Nodes, wanted: Stored, later: dict[str, Any]) -> Iterator[str]:
     nodes.start()
     level = nodes.ask("cluster", "status")["level"]
-    if level != 5:
-        yield f"the nodes serve at level {level}, and not at level 5"
+    if level != 6:
+        yield f"the nodes serve at level {level}, and not at level 6"
     yield from compare(nodes, wanted, "at the first start")
     patiently(partial(nodes.tool, "cluster", "upgrade"))
     yield from compare(nodes, wanted, "at the newest level")

@@ -75,9 +75,9 @@ $(call part,faults-registry,build-tests,HUTONG_REGISTRY_KILLS=20 $(process) sche
 $(call script,faults-bucket,tests/bucket/trouble)
 
 # --- upgrade
-$(foreach case,rolling level-1 held-up,$(call part,upgrade-$(case),build-downloads build-previous,tests/upgrade $(case)))
+$(foreach case,rolling level-5 held-up,$(call part,upgrade-$(case),build-downloads build-previous,tests/upgrade $(case)))
 $(foreach shape,lone bucket copy,$(call script,upgrade-1b980ab-$(shape),tests/released/open 1b980ab $(shape)))
-$(foreach release,7c5deea ad09c57 b5bd39d,$(call script,upgrade-$(release),tests/released/open $(release)))
+$(foreach release,2de45db 7c5deea ad09c57 b5bd39d,$(call script,upgrade-$(release),tests/released/open $(release)))
 $(call part,upgrade-ff60e78,build-tests,$(process) --include-ignored released:: settled::upgraded::)
 
 # --- packages
