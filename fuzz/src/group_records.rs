@@ -2,20 +2,20 @@
 //! members say to each other.
 
 use hutong_core::coordinator::modern::embedded;
-use hutong_core::coordinator::{GroupRecord, GroupStore};
+use hutong_core::coordinator::{Record, Store};
 
 /// Reads `data` as records and applies them, as a store, and as consumers' own words.
 pub fn group_records(data: &[u8]) {
-    let mut store = GroupStore::default();
-    for record in GroupRecord::decode_all(data).flatten() {
+    let mut store = Store::default();
+    for record in Record::decode_all(data).flatten() {
         let mut bytes = Vec::new();
         record.encode(&mut bytes);
-        let again: Vec<_> = GroupRecord::decode_all(&bytes).collect();
+        let again: Vec<_> = Record::decode_all(&bytes).collect();
         assert_eq!(again, [Ok(record.clone())], "what is read can be written and read again");
         store.apply(record);
     }
     check_store(&store);
-    if let Ok(store) = GroupStore::decode(data) {
+    if let Ok(store) = Store::decode(data) {
         check_store(&store);
     }
     if let Some(said) = embedded::subscription(data) {
@@ -29,10 +29,10 @@ pub fn group_records(data: &[u8]) {
 }
 
 /// A checkpoint of it says the same as one of what it makes.
-fn check_store(store: &GroupStore) {
+fn check_store(store: &Store) {
     let mut bytes = Vec::new();
     store.encode(&mut bytes);
-    let again = GroupStore::decode(&bytes).expect("what was written can be read");
+    let again = Store::decode(&bytes).expect("what was written can be read");
     let mut twice = Vec::new();
     again.encode(&mut twice);
     assert_eq!(bytes, twice);

@@ -1,7 +1,7 @@
 //! Any bytes as the records of the topic `_schemas`, which other programs may have written.
 
 use hutong_schema::registry::Registry;
-use hutong_schema::wire::SchemaName;
+use hutong_schema::wire::Name;
 
 /// Applies the lines of `data` as records: a key, then its value. An empty line is a tombstone.
 pub fn registry_records(data: &[u8]) {
@@ -14,7 +14,7 @@ pub fn registry_records(data: &[u8]) {
     registry.apply_batch(records, pairs.len() as i64);
     assert!(registry.counts().0 <= pairs.len());
     for id in 0..4 {
-        if let Ok(stored) = registry.live_version("s", SchemaName::Id(id)) {
+        if let Ok(stored) = registry.live_version("s", Name::Id(id)) {
             let _ = registry.parsed(&stored);
         }
     }

@@ -19,7 +19,7 @@ use hutong_tls::secret_file::meant;
 use super::ListedObject;
 use super::address::Remote;
 use super::credentials::{AzureAccess, Setup, StoreClient, Variables};
-use super::failure::{BucketFailure, REQUEST_TIMEOUT, length_to_read, timeout_for, within};
+use super::failure::{Failure, REQUEST_TIMEOUT, length_to_read, timeout_for, within};
 use super::transport::causes;
 
 pub struct Cloud {
@@ -48,15 +48,15 @@ impl Cloud {
 
     /// Returns a client with the current credentials. Their file is read for each request: that
     /// costs little compared with the request, and no change is ever missed.
-    fn client(&self) -> Result<Arc<StoreClient>, BucketFailure> {
-        let text = self.setup.read_file().map_err(BucketFailure::Refused)?;
+    fn client(&self) -> Result<Arc<StoreClient>, Failure> {
+        let text = self.setup.read_file().map_err(Failure::Refused)?;
         let mut known = self.client.lock().expect("no holder panics");
         if let Some(cached) = &*known
             && cached.credentials == text
         {
             return Ok(cached.client.clone());
         }
-        let client = Arc::new(self.setup.client(&text).map_err(BucketFailure::Refused)?);
+        let client = Arc::new(self.setup.client(&text).map_err(Failure::Refused)?);
         *known = Some(CachedClient { credentials: text, client: client.clone() });
         Ok(client)
     }
@@ -65,7 +65,7 @@ impl Cloud {
         Path::parse(format!("{}{name}", self.setup.remote.prefix)).expect("both were checked")
     }
 
-    pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), BucketFailure> {
+    pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), Failure> {
         let client = self.client()?;
         let path = self.path(name);
         let timeout = timeout_for(bytes.len());
@@ -73,7 +73,7 @@ impl Cloud {
         within(timeout, put).await.map(drop).map_err(not_missing)
     }
 
-    pub async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketFailure> {
+    pub async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Failure> {
         let client = self.client()?;
         let path = self.path(name);
         let options = GetOptions { range: range.clone().map(Into::into), ..Default::default() };
@@ -90,10 +90,10 @@ impl Cloud {
                 None => break,
             }
         }
-        Err(BucketFailure::Away("the answer has the wrong length: check the store".into()))
+        Err(Failure::Away("the answer has the wrong length: check the store".into()))
     }
 
-    pub async fn list(&self, folder: &str) -> Result<Vec<ListedObject>, BucketFailure> {
+    pub async fn list(&self, folder: &str) -> Result<Vec<ListedObject>, Failure> {
         let mut objects = self.client()?.store.list(Some(&self.path(folder)));
         let mut listed = Vec::new();
         let mut seen = HashSet::new();
@@ -103,7 +103,7 @@ impl Cloud {
             // Pages that lead in a circle repeat their objects. If they have none, the wait for the
             // next object times out.
             if !seen.insert(object.location.clone()) {
-                return Err(BucketFailure::incomplete_listing("the store repeats its pages"));
+                return Err(Failure::incomplete_listing("the store repeats its pages"));
             }
             let name = object.location.as_ref().strip_prefix(&self.setup.remote.prefix);
             // The web consoles of clouds make an empty object for a folder itself. Such an object
@@ -120,7 +120,7 @@ impl Cloud {
         }
     }
 
-    pub async fn delete(&self, name: &str) -> Result<(), BucketFailure> {
+    pub async fn delete(&self, name: &str) -> Result<(), Failure> {
         let client = self.client()?;
         let path = self.path(name);
         let delete = async {
@@ -140,34 +140,27 @@ impl Cloud {
     }
 }
 
-/// Converts an error of `object_store`. Usually its cause is a [`BucketFailure`] from Hutong's
+/// Converts an error of `object_store`. Usually its cause is a [`Failure`] from Hutong's
 /// transport. Otherwise the store has answered with success, and the library couldn't parse the
 /// answer.
-fn failure(error: object_store::Error) -> BucketFailure {
-    let from_transport =
-        causes(&error).find_map(|cause| cause.downcast_ref::<BucketFailure>().cloned());
+fn failure(error: object_store::Error) -> Failure {
+    let from_transport = causes(&error).find_map(|cause| cause.downcast_ref::<Failure>().cloned());
     from_transport.unwrap_or_else(|| {
         let cause = causes(&error).last().map(|cause| cause.to_string()).unwrap_or_default();
         // Azurite, the emulator of Azure, accepts a range that begins at the object's end, and the
         // library then fails. The type of that error is private, so its text is compared.
         if cause.starts_with("Wanted range starting at") {
-            return BucketFailure::too_short();
+            return Failure::too_short();
         }
         // The message is cut before any quoted text, which may be part of a secret token.
         let cause = cause.split(['"', '`', '<']).next().unwrap_or_default().trim();
-        BucketFailure::Away(format!(
-            "the answer is unusable ({cause:.140}): check --bucket-endpoint"
-        ))
+        Failure::Away(format!("the answer is unusable ({cause:.140}): check --bucket-endpoint"))
     })
 }
 
 /// Turns "no such object" into a refusal, for a PUT or a listing, which need no existing object. A
 /// store gives that answer if it mistakes the bucket's name for a part of the object's name.
-fn not_missing(failure: BucketFailure) -> BucketFailure {
+fn not_missing(failure: Failure) -> Failure {
     let why = "the store finds no bucket there: leave the bucket's name out of --bucket-endpoint";
-    if matches!(failure, BucketFailure::Missing(_)) {
-        BucketFailure::Refused(why.into())
-    } else {
-        failure
-    }
+    if matches!(failure, Failure::Missing(_)) { Failure::Refused(why.into()) } else { failure }
 }

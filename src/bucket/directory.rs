@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use super::failure::{BucketFailure, REQUEST_TIMEOUT, length_to_read, within};
+use super::failure::{Failure, REQUEST_TIMEOUT, length_to_read, within};
 use super::{ListedObject, random_name};
 
 /// How many threads make blocking calls to the file system. They start when needed, and end when
@@ -43,23 +43,18 @@ impl Directory {
         Directory { root: root.into(), threads: Arc::new(Semaphore::new(THREADS_MAX)) }
     }
 
-    pub async fn put(&self, name: String, bytes: Bytes) -> Result<(), BucketFailure> {
+    pub async fn put(&self, name: String, bytes: Bytes) -> Result<(), Failure> {
         let put = self.run(bytes.len(), move |root| {
             let partial = root.join(format!("{PARTIAL}{}", random_name()));
             write(root, &partial, &name, &bytes).inspect_err(|_| _ = fs::remove_file(&partial))
         });
-        put.await?.ok_or_else(|| BucketFailure::Away("it was removed while it was written".into()))
+        put.await?.ok_or_else(|| Failure::Away("it was removed while it was written".into()))
     }
 
-    pub async fn get(
-        &self,
-        name: String,
-        range: Option<Range<u64>>,
-    ) -> Result<Bytes, BucketFailure> {
+    pub async fn get(&self, name: String, range: Option<Range<u64>>) -> Result<Bytes, Failure> {
         let path = self.root.join(&name);
         let found = self.run(0, move |root| fs::metadata(root.join(name))).await?;
-        let size =
-            found.filter(|metadata| metadata.is_file()).ok_or_else(BucketFailure::absent)?.len();
+        let size = found.filter(|metadata| metadata.is_file()).ok_or_else(Failure::absent)?.len();
         let start = range.as_ref().map_or(0, |range| range.start);
         let length = length_to_read(range, size)?;
         let read = self.run(length, move |_| {
@@ -67,10 +62,10 @@ impl Directory {
             File::open(path)?.read_exact_at(&mut bytes, start)?;
             Ok(bytes.into())
         });
-        read.await?.ok_or_else(BucketFailure::absent)
+        read.await?.ok_or_else(Failure::absent)
     }
 
-    pub async fn list(&self, folder: &str) -> Result<Vec<ListedObject>, BucketFailure> {
+    pub async fn list(&self, folder: &str) -> Result<Vec<ListedObject>, Failure> {
         let identity = self.run(0, DirectoryIdentity::of).await?;
         let mut listed = Vec::new();
         let mut folders = vec![PathBuf::from(folder)];
@@ -92,14 +87,12 @@ impl Directory {
         // A file that vanishes during a listing counts as deleted. But all files vanish when their
         // file system is unmounted.
         if self.run(0, DirectoryIdentity::of).await? != identity {
-            return Err(BucketFailure::incomplete_listing(
-                "the directory was unmounted or replaced",
-            ));
+            return Err(Failure::incomplete_listing("the directory was unmounted or replaced"));
         }
         Ok(listed)
     }
 
-    pub async fn delete(&self, name: String) -> Result<(), BucketFailure> {
+    pub async fn delete(&self, name: String) -> Result<(), Failure> {
         let deleted = self.run(0, move |root| {
             fs::remove_file(root.join(&name))?;
             // The object's folders are removed from the innermost on, until one isn't empty.
@@ -115,7 +108,7 @@ impl Directory {
         &self,
         bytes: usize,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
-    ) -> Result<Option<T>, BucketFailure> {
+    ) -> Result<Option<T>, Failure> {
         let root = self.root.clone();
         let done = async {
             let thread = self.threads.clone().acquire_owned().await;
@@ -158,13 +151,13 @@ fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }
 
-fn failure(error: io::Error) -> BucketFailure {
-    BucketFailure::Refused(match error.kind() {
+fn failure(error: io::Error) -> Failure {
+    Failure::Refused(match error.kind() {
         _ if is_absent(&error) => "the bucket's directory isn't there: create or mount it".into(),
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
             format!("{error}: let this user read and write the bucket's directory")
         }
-        _ => return BucketFailure::Away(format!("{error}: check the bucket's file system")),
+        _ => return Failure::Away(format!("{error}: check the bucket's file system")),
     })
 }
 

@@ -13,7 +13,7 @@ const PART_CHARS_MAX: usize = 300;
 
 /// Why a request failed: one line with the address, the cause and the cure, and without a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BucketFailure {
+pub enum Failure {
     /// The object doesn't exist, or it ends before the requested range does.
     #[error("{0}")]
     Missing(String),
@@ -29,25 +29,25 @@ pub enum BucketFailure {
     Busy(String),
 }
 
-impl BucketFailure {
-    pub(crate) fn absent() -> BucketFailure {
-        BucketFailure::Missing("there is no such object".into())
+impl Failure {
+    pub(crate) fn absent() -> Failure {
+        Failure::Missing("there is no such object".into())
     }
 
-    pub(crate) fn too_short() -> BucketFailure {
-        BucketFailure::Missing("the object ends before the wanted bytes do".into())
+    pub(crate) fn too_short() -> Failure {
+        Failure::Missing("the object ends before the wanted bytes do".into())
     }
 
-    pub(crate) fn incomplete_listing(cause: &str) -> BucketFailure {
-        BucketFailure::Away(format!("the listing is incomplete, since {cause}: check the store"))
+    pub(crate) fn incomplete_listing(cause: &str) -> Failure {
+        Failure::Away(format!("the listing is incomplete, since {cause}: check the store"))
     }
 
     /// Puts `subject` before the failure's message, and makes one line of limited length from both.
-    pub(crate) fn after(mut self, subject: &str) -> BucketFailure {
-        let (BucketFailure::Missing(why)
-        | BucketFailure::Refused(why)
-        | BucketFailure::Away(why)
-        | BucketFailure::Busy(why)) = &mut self;
+    pub(crate) fn after(mut self, subject: &str) -> Failure {
+        let (Failure::Missing(why)
+        | Failure::Refused(why)
+        | Failure::Away(why)
+        | Failure::Busy(why)) = &mut self;
         let line = format!("{subject:.PART_CHARS_MAX$}: {why:.PART_CHARS_MAX$}");
         *why = line.replace(char::is_control, " ");
         self
@@ -59,24 +59,24 @@ pub fn timeout_for(bytes: usize) -> Duration {
     REQUEST_TIMEOUT + Duration::from_secs(bytes as u64 / BYTES_A_SECOND_MIN)
 }
 
-/// Runs a request, and fails with [`BucketFailure::Away`] if it doesn't finish within the timeout.
+/// Runs a request, and fails with [`Failure::Away`] if it doesn't finish within the timeout.
 pub async fn within<T>(
     timeout: Duration,
-    work: impl Future<Output = Result<T, BucketFailure>>,
-) -> Result<T, BucketFailure> {
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     tokio::time::timeout(timeout, work).await.unwrap_or_else(|_| {
         let why = format!("no answer within {timeout:.0?}: check the store and the network");
-        Err(BucketFailure::Away(why))
+        Err(Failure::Away(why))
     })
 }
 
 /// How many bytes a read of `range`, or of the whole object, must return if the object has `size`
 /// bytes.
-pub fn length_to_read(range: Option<Range<u64>>, size: u64) -> Result<usize, BucketFailure> {
+pub fn length_to_read(range: Option<Range<u64>>, size: u64) -> Result<usize, Failure> {
     let range = range.unwrap_or(0..size);
     match range.end - range.start {
-        _ if range.end > size => Err(BucketFailure::too_short()),
+        _ if range.end > size => Err(Failure::too_short()),
         length @ ..=GET_BYTES_MAX => Ok(length as usize),
-        _ => Err(BucketFailure::Refused("it has more than 1GiB: check that it is Hutong's".into())),
+        _ => Err(Failure::Refused("it has more than 1GiB: check that it is Hutong's".into())),
     }
 }

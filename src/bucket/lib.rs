@@ -35,7 +35,7 @@ use address::{Location, check_name};
 use cloud::Cloud;
 use credentials::Variables;
 use directory::Directory;
-pub use failure::BucketFailure;
+pub use failure::Failure;
 use failure::within;
 
 /// An open bucket. Names are relative to the prefix of its address.
@@ -66,7 +66,7 @@ pub struct ListedObject {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub requests: u64,
-    /// The number of failed requests. [`BucketFailure::Missing`] isn't counted, since it is the
+    /// The number of failed requests. [`Failure::Missing`] isn't counted, since it is the
     /// answer of a working store.
     pub failures: u64,
     pub bytes: u64,
@@ -146,23 +146,23 @@ impl Bucket {
     /// Stores an object durably. A PUT is only retried if the store has clearly rejected it, since
     /// some stores lose an intact object when a second PUT of it breaks off. After a failure, the
     /// object may still appear.
-    pub fn put(&self, name: &str, bytes: Bytes) -> Result<(), BucketFailure> {
+    pub fn put(&self, name: &str, bytes: Bytes) -> Result<(), Failure> {
         self.retry(Verb::Put, |shared| shared.put(name.into(), bytes.clone()))
     }
 
     /// Reads an object or exactly this range of it, up to 1 GiB.
-    pub fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketFailure> {
+    pub fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Failure> {
         self.retry(Verb::Get, |shared| shared.get(name.into(), range.clone()))
     }
 
     /// Lists all objects in and below a folder, sorted by name. The folder "" is the whole bucket.
     /// A listing is complete, or it is a failure.
-    pub fn list(&self, folder: &str) -> Result<Vec<ListedObject>, BucketFailure> {
+    pub fn list(&self, folder: &str) -> Result<Vec<ListedObject>, Failure> {
         self.retry(Verb::List, |shared| shared.list(folder.trim_end_matches('/').into()))
     }
 
     /// Deletes an object, if it is there.
-    pub fn delete(&self, name: &str) -> Result<(), BucketFailure> {
+    pub fn delete(&self, name: &str) -> Result<(), Failure> {
         self.retry(Verb::Delete, |shared| shared.delete(name.into()))
     }
 
@@ -171,7 +171,7 @@ impl Bucket {
         &self,
         name: &str,
         bytes: Bytes,
-        done: impl FnOnce(Result<(), BucketFailure>) + Send + 'static,
+        done: impl FnOnce(Result<(), Failure>) + Send + 'static,
     ) {
         self.start_put(name, bytes, Box::new(done));
     }
@@ -181,7 +181,7 @@ impl Bucket {
         &self,
         name: &str,
         range: Option<Range<u64>>,
-        done: impl FnOnce(Result<Bytes, BucketFailure>) + Send + 'static,
+        done: impl FnOnce(Result<Bytes, Failure>) + Send + 'static,
     ) {
         self.start_get(name, range, Box::new(done));
     }
@@ -198,7 +198,7 @@ impl Bucket {
 
     /// Tests the bucket by putting, getting, listing and deleting a small object. The `timeout` is
     /// for all four requests together.
-    pub fn probe(&self, timeout: Duration) -> Result<(), BucketFailure> {
+    pub fn probe(&self, timeout: Duration) -> Result<(), Failure> {
         let shared = self.shared.clone();
         let name = format!("probes/{}", random_name());
         self.wait(async move {
@@ -226,7 +226,7 @@ impl Bucket {
         &self,
         verb: Verb,
         request: impl Fn(Arc<SharedBucket>) -> W,
-    ) -> Result<T, BucketFailure> {
+    ) -> Result<T, Failure> {
         let began = Instant::now();
         let mut backoff = BACKOFF_MAX / 16;
         // If the store has never answered, a wrong address is more likely than an outage, and a
@@ -236,8 +236,8 @@ impl Bucket {
         loop {
             match self.wait(request(self.shared.clone())) {
                 result if began.elapsed() >= self.retry_for => return result,
-                Err(BucketFailure::Busy(_)) => {}
-                Err(BucketFailure::Away(_)) if !matches!(verb, Verb::Put) && has_answered() => {}
+                Err(Failure::Busy(_)) => {}
+                Err(Failure::Away(_)) if !matches!(verb, Verb::Put) && has_answered() => {}
                 result => return result,
             }
             std::thread::sleep(backoff);
@@ -245,23 +245,23 @@ impl Bucket {
         }
     }
 
-    fn wait<T: Send + 'static>(&self, work: impl BucketWork<T>) -> Result<T, BucketFailure> {
+    fn wait<T: Send + 'static>(&self, work: impl BucketWork<T>) -> Result<T, Failure> {
         let (sender, receiver) = mpsc::channel();
         self.start(work, Box::new(move |result| _ = sender.send(result)));
         receiver.recv().expect("each request ends")
     }
 }
 
-type Done<T> = Box<dyn FnOnce(Result<T, BucketFailure>) + Send>;
+type Done<T> = Box<dyn FnOnce(Result<T, Failure>) + Send>;
 
-trait BucketWork<T>: Future<Output = Result<T, BucketFailure>> + Send + 'static {}
-impl<T, F: Future<Output = Result<T, BucketFailure>> + Send + 'static> BucketWork<T> for F {}
+trait BucketWork<T>: Future<Output = Result<T, Failure>> + Send + 'static {}
+impl<T, F: Future<Output = Result<T, Failure>> + Send + 'static> BucketWork<T> for F {}
 
 impl SharedBucket {
-    async fn put(self: Arc<Self>, name: String, bytes: Bytes) -> Result<(), BucketFailure> {
+    async fn put(self: Arc<Self>, name: String, bytes: Bytes) -> Result<(), Failure> {
         let length = bytes.len();
         let result = match (check_name(&name), &self.store) {
-            (Err(why), _) => Err(BucketFailure::Refused(why)),
+            (Err(why), _) => Err(Failure::Refused(why)),
             (_, BucketBackend::Directory(directory)) => directory.put(name.clone(), bytes).await,
             (_, BucketBackend::Cloud(cloud)) => cloud.put(&name, bytes).await,
         };
@@ -272,22 +272,22 @@ impl SharedBucket {
         self: Arc<Self>,
         name: String,
         range: Option<Range<u64>>,
-    ) -> Result<Bytes, BucketFailure> {
+    ) -> Result<Bytes, Failure> {
         // An HTTP request can't express an empty range.
         if range.as_ref().is_some_and(Range::is_empty) {
             return Ok(Bytes::new());
         }
         let result = match (check_name(&name), &self.store) {
-            (Err(why), _) => Err(BucketFailure::Refused(why)),
+            (Err(why), _) => Err(Failure::Refused(why)),
             (_, BucketBackend::Directory(directory)) => directory.get(name.clone(), range).await,
             (_, BucketBackend::Cloud(cloud)) => cloud.get(&name, range).await,
         };
         self.finish(Verb::Get, &name, result.as_ref().map_or(0, Bytes::len), result)
     }
 
-    async fn list(self: Arc<Self>, folder: String) -> Result<Vec<ListedObject>, BucketFailure> {
+    async fn list(self: Arc<Self>, folder: String) -> Result<Vec<ListedObject>, Failure> {
         let result = match (check_name(&folder), &self.store) {
-            (Err(why), _) if !folder.is_empty() => Err(BucketFailure::Refused(why)),
+            (Err(why), _) if !folder.is_empty() => Err(Failure::Refused(why)),
             (_, BucketBackend::Directory(directory)) => directory.list(&folder).await,
             (_, BucketBackend::Cloud(cloud)) => cloud.list(&folder).await,
         };
@@ -296,31 +296,31 @@ impl SharedBucket {
         Ok(listed)
     }
 
-    async fn delete(self: Arc<Self>, name: String) -> Result<(), BucketFailure> {
+    async fn delete(self: Arc<Self>, name: String) -> Result<(), Failure> {
         let result = match (check_name(&name), &self.store) {
-            (Err(why), _) => Err(BucketFailure::Refused(why)),
+            (Err(why), _) => Err(Failure::Refused(why)),
             (_, BucketBackend::Directory(directory)) => directory.delete(name.clone()).await,
             (_, BucketBackend::Cloud(cloud)) => cloud.delete(&name).await,
         };
         match self.finish(Verb::Delete, &name, 0, result) {
-            Err(BucketFailure::Missing(_)) => Ok(()),
+            Err(Failure::Missing(_)) => Ok(()),
             other => other,
         }
     }
 
     /// Puts, gets, lists and deletes a small object. `verb` always names the running request, so
     /// that the caller can say which one has timed out.
-    async fn probe(self: &Arc<Self>, name: &str, verb: &mut Verb) -> Result<(), BucketFailure> {
+    async fn probe(self: &Arc<Self>, name: &str, verb: &mut Verb) -> Result<(), Failure> {
         let lost = |verb| {
             let why = "the store doesn't show what was just put there: check --bucket-endpoint";
-            Err(self.named(verb, name, BucketFailure::Refused(why.into())))
+            Err(self.named(verb, name, Failure::Refused(why.into())))
         };
         self.clone().put(name.into(), Bytes::from_static(b"hutong")).await?;
         let read = async {
             *verb = Verb::Get;
             match self.clone().get(name.into(), Some(2..5)).await {
                 Ok(bytes) if bytes == "ton" => {}
-                Ok(_) | Err(BucketFailure::Missing(_)) => return lost(Verb::Get),
+                Ok(_) | Err(Failure::Missing(_)) => return lost(Verb::Get),
                 Err(failure) => return Err(failure),
             }
             *verb = Verb::List;
@@ -339,20 +339,20 @@ impl SharedBucket {
         verb: Verb,
         name: &str,
         bytes: usize,
-        result: Result<T, BucketFailure>,
-    ) -> Result<T, BucketFailure> {
+        result: Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let result = result.map_err(|failure| self.named(verb, name, failure));
         let counts = &mut self.counts.lock().expect("counting doesn't panic")[verb as usize];
         counts.requests += 1;
         match result {
             Ok(_) => counts.bytes += bytes as u64,
-            Err(BucketFailure::Missing(_)) => {}
+            Err(Failure::Missing(_)) => {}
             Err(_) => counts.failures += 1,
         }
         result
     }
 
-    fn named(&self, verb: Verb, name: &str, failure: BucketFailure) -> BucketFailure {
+    fn named(&self, verb: Verb, name: &str, failure: Failure) -> Failure {
         failure.after(&format!("can't {} {}/{name}", VERBS[verb as usize], self.address))
     }
 }

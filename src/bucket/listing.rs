@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use url::form_urlencoded;
 
-use super::failure::BucketFailure;
+use super::failure::Failure;
 
 const PAGE_BYTES_MAX: usize = 64 << 20;
 
@@ -71,15 +71,13 @@ impl PageRequest {
     }
 
     /// Checks the store's answer, and returns it without the objects whose keys are no valid paths.
-    pub async fn checked(&self, answer: HttpResponse) -> Result<HttpResponse, BucketFailure> {
+    pub async fn checked(&self, answer: HttpResponse) -> Result<HttpResponse, Failure> {
         let (head, body) = answer.into_parts();
         let Ok(body) = Limited::new(body, PAGE_BYTES_MAX).collect().await else {
-            return Err(BucketFailure::Away(
-                "the store broke a listing off: check the network".into(),
-            ));
+            return Err(Failure::Away("the store broke a listing off: check the network".into()));
         };
         let page = self.without_foreign_keys(&String::from_utf8_lossy(&body.to_bytes()));
-        self.check(&page).map_err(BucketFailure::incomplete_listing)?;
+        self.check(&page).map_err(Failure::incomplete_listing)?;
         Ok(HttpResponse::from_parts(head, page.into()))
     }
 

@@ -23,7 +23,7 @@ fn open(text: &str, env: &str) -> Bucket {
 }
 
 #[track_caller]
-fn fails<T: fmt::Debug>(result: Result<T, BucketFailure>, kind: &str, words: &str) {
+fn fails<T: fmt::Debug>(result: Result<T, Failure>, kind: &str, words: &str) {
     let text = format!("{:?}", result.unwrap_err());
     assert!(text.starts_with(kind) && text.contains(words), "{text}");
     assert!(!text.contains("SECRET") && !text.contains('<'), "{text}");
@@ -207,7 +207,7 @@ fn page_before(scheme: &str, key: &str, token: &str) -> String {
 }
 
 /// Lists a store that answers with these pages, and then repeats the last one.
-fn list_pages(scheme: &str, pages: &[&str]) -> Result<Vec<String>, BucketFailure> {
+fn list_pages(scheme: &str, pages: &[&str]) -> Result<Vec<String>, Failure> {
     let key = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     fs::write(&key, GOOGLE_KEY).unwrap();
     let env = format!("{KEYS}\nGOOGLE_APPLICATION_CREDENTIALS={}", key.display());

@@ -1,7 +1,7 @@
 //! Sends the HTTP requests of the library `object_store` with Hutong's TLS, and interprets error
 //! responses.
 //!
-//! An error response becomes a [`BucketFailure`] here. The library would take every 404 for a
+//! An error response becomes a [`Failure`] here. The library would take every 404 for a
 //! missing object, and its messages quote whole responses, in which stores repeat secret tokens.
 
 use std::collections::HashMap;
@@ -28,7 +28,7 @@ use object_store::client::{
 
 use hutong_tls::client::{ClientSettings, ClientTls};
 
-use super::failure::{BucketFailure, REQUEST_TIMEOUT, timeout_for, within};
+use super::failure::{Failure, REQUEST_TIMEOUT, timeout_for, within};
 use super::listing::PageRequest;
 use super::upload::{UNSEEN_BYTES, Upload, while_moving};
 
@@ -61,7 +61,7 @@ impl Transport {
     }
 
     /// Sends a request once. It follows no redirect, which could lead to a host that nobody named.
-    pub async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, BucketFailure> {
+    pub async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, Failure> {
         let uri = request.uri().clone();
         let host = uri.authority().map_or("", |authority| authority.as_str());
         // `object_store` escapes the name of a Google bucket, which is undone for the comparison
@@ -101,12 +101,12 @@ impl Transport {
         Ok(response)
     }
 
-    fn route(&self, uri: &Uri, host: &str) -> Result<ServerRoute, BucketFailure> {
+    fn route(&self, uri: &Uri, host: &str) -> Result<ServerRoute, Failure> {
         let origin = format!("{}://{host}/", uri.scheme_str().unwrap_or_default());
         let mut routes = self.routes.lock().expect("no holder panics");
         if !routes.contains_key(&origin) {
             let tls = if self.url.starts_with(&origin) { self.tls.clone() } else { None };
-            let route = new_route(uri, tls).map_err(|why| BucketFailure::Refused(why.into()))?;
+            let route = new_route(uri, tls).map_err(|why| Failure::Refused(why.into()))?;
             routes.insert(origin.clone(), route);
         }
         Ok(routes[&origin].clone())
@@ -158,24 +158,24 @@ pub fn causes(error: ErrorSource<'_>) -> impl Iterator<Item = ErrorSource<'_>> {
     })
 }
 
-fn unreached(server: &str, error: &hyper_util::client::legacy::Error) -> BucketFailure {
+fn unreached(server: &str, error: &hyper_util::client::legacy::Error) -> Failure {
     let cause = causes(error).last().map(|cause| cause.to_string()).unwrap_or_default();
     let mut kinds = causes(error).filter_map(|cause| cause.downcast_ref().map(io::Error::kind));
     if !(error.is_connect() && kinds.any(|kind| kind == io::ErrorKind::InvalidData)) {
         let cure = "check its address and the network";
-        return BucketFailure::Away(format!("{server} can't be reached ({cause:.140}): {cure}"));
+        return Failure::Away(format!("{server} can't be reached ({cause:.140}): {cure}"));
     }
     let cure = if cause.contains("certificate") {
         "name its CA with --bucket-ca, and use a host that its certificate has"
     } else {
         "if it has no TLS, begin its address with http://"
     };
-    BucketFailure::Refused(format!("TLS with {server} failed ({cause:.140}): {cure}"))
+    Failure::Refused(format!("TLS with {server} failed ({cause:.140}): {cure}"))
 }
 
 /// Turns an error response into a failure with a cure. Only the error code and the bucket's region
 /// are quoted from the response, since the rest may contain secrets.
-async fn judge(server: &str, is_store: bool, response: HttpResponse) -> BucketFailure {
+async fn judge(server: &str, is_store: bool, response: HttpResponse) -> Failure {
     let (head, body) = response.into_parts();
     let mut body = body.bytes_stream();
     let mut text = String::new();
@@ -183,9 +183,7 @@ async fn judge(server: &str, is_store: bool, response: HttpResponse) -> BucketFa
         match body.next().await {
             Some(Ok(bytes)) => text += &String::from_utf8_lossy(&bytes),
             Some(Err(_)) if text.is_empty() => {
-                return BucketFailure::Away(format!(
-                    "{server} broke its answer off: check the network"
-                ));
+                return Failure::Away(format!("{server} broke its answer off: check the network"));
             }
             _ => break,
         }
@@ -207,13 +205,12 @@ async fn judge(server: &str, is_store: bool, response: HttpResponse) -> BucketFa
         | (_, "IncompleteBody" | "XAmzContentSHA256Mismatch" | "IDPCommunicationError") => {
             // After a gateway's error, the store behind the gateway may still work on the request,
             // so a PUT must not be retried.
-            let kind =
-                if matches!(status, 502 | 504) { BucketFailure::Away } else { BucketFailure::Busy };
+            let kind = if matches!(status, 502 | 504) { Failure::Away } else { Failure::Busy };
             return kind(format!("{says}: it is busy or failing, so try again later"));
         }
         _ if !is_store => "check the role or identity that --bucket-credentials stands for",
-        (404, "NoSuchKey" | "BlobNotFound") => return BucketFailure::absent(),
-        (416, _) => return BucketFailure::too_short(),
+        (404, "NoSuchKey" | "BlobNotFound") => return Failure::absent(),
+        (416, _) => return Failure::too_short(),
         (_, "SecondLevelDomainForbidden" | "PathStyleDomainForbidden")
         | (_, "VirtualHostDomainRequired" | "InvalidPathAccess") => NEEDS_VIRTUAL_HOST,
         _ if message.contains("virtual") && message.contains("host") => NEEDS_VIRTUAL_HOST,
@@ -240,7 +237,7 @@ async fn judge(server: &str, is_store: bool, response: HttpResponse) -> BucketFa
         (401 | 403, _) => "check the keys, and that they may put, get, list and delete there",
         _ => "check --bucket-endpoint, --bucket-region and the keys",
     };
-    BucketFailure::Refused(format!("{says}: {cure}"))
+    Failure::Refused(format!("{says}: {cure}"))
 }
 
 #[async_trait::async_trait]
@@ -249,7 +246,7 @@ impl HttpService for Transport {
         let may_repeat = request.method() != Method::PUT;
         // The library retries after an error of the kind `Request`, and never after `Unknown`.
         self.send(request).await.map_err(|failure| match failure {
-            BucketFailure::Away(_) | BucketFailure::Busy(_) if may_repeat => {
+            Failure::Away(_) | Failure::Busy(_) if may_repeat => {
                 HttpError::new(HttpErrorKind::Request, failure)
             }
             _ => HttpError::new(HttpErrorKind::Unknown, failure),

@@ -11,7 +11,7 @@ use hyper::body::{Body, Frame};
 use object_store::client::{HttpError, HttpRequestBody};
 use tokio::sync::Notify;
 
-use super::failure::{BucketFailure, within};
+use super::failure::{Failure, within};
 
 /// So many bytes of an upload may sit in the socket's buffer. While they are being sent, the upload
 /// shows no progress.
@@ -60,8 +60,8 @@ impl Body for Upload {
 pub async fn while_moving<T>(
     timeout: std::time::Duration,
     has_moved: &Notify,
-    request: impl Future<Output = Result<T, BucketFailure>>,
-) -> Result<T, BucketFailure> {
+    request: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     let mut request = pin!(request);
     loop {
         let answer = async { request.as_mut().await.map(Some) };

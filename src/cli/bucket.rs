@@ -12,14 +12,14 @@ use crate::complain;
 use crate::output::{human_age, human_bytes, plural, print, print_as, table};
 use hutong_bucket::{Address, Bucket, Options};
 use hutong_client::command_line::UsageError;
-use hutong_core::packs::ObjectName;
+use hutong_core::packs::Name;
 use hutong_core::packs::adoption::{self, Objection};
 use hutong_core::packs::backups::{BackupChoice, choose_among};
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
 use hutong_core::packs::claims::{Claims, Objects};
 use hutong_core::packs::collector::Inventory;
 use hutong_node::backup::descent::BackupsIn;
-use hutong_node::backup::stored::StoredBackup;
+use hutong_node::backup::stored::Backup;
 use hutong_node::bucket::claims::{self, Claim, ClaimsIn, now_ms};
 use hutong_protocol::model::text::printable;
 
@@ -81,19 +81,19 @@ pub(super) fn open_backup(
     is_allowed: &dyn Fn(&str, i64) -> bool,
     preferred: Option<&str>,
     scratch: &Path,
-) -> anyhow::Result<StoredBackup> {
+) -> anyhow::Result<Backup> {
     let is_allowed = |name: &ClaimName| is_allowed(&name.text, name.made_at_ms);
     if let Some(preferred) = preferred
         && let Some(name) = claims::list(&bucket)?.into_iter().find(|it| it.text == preferred)
         && is_allowed(&name)
     {
-        return StoredBackup::open_in(bucket, name, scratch);
+        return Backup::open_in(bucket, name, scratch);
     }
     let BackupChoice { name, passed_over } = choose_among(&mut ClaimsIn(&bucket), &is_allowed)?;
     for unreadable in passed_over {
         complain(&format!("{}. Its date is earlier than that of {}", unreadable.why, name.text));
     }
-    StoredBackup::open_in(bucket, name, scratch)
+    Backup::open_in(bucket, name, scratch)
 }
 
 /// The address of a bucket, unless the place of a backup is a plain path.
@@ -261,7 +261,7 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
     );
     let backups = Vec::from_iter(inventory.names.iter().filter(|name| name.is_backup()));
     let bytes: u64 = objects.values().sum();
-    let packs = objects.iter().filter(|(object, _)| ObjectName::parse(object).is_some());
+    let packs = objects.iter().filter(|(object, _)| Name::parse(object).is_some());
     let pack_bytes: u64 = packs.map(|(_, bytes)| bytes).sum();
     let json = || {
         let backups =

@@ -16,7 +16,7 @@ use ureq::http::Method;
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_client::login::{RegistryLogin, RegistryProperties};
-use hutong_client::registry::{Http, Registry, RegistryFailure, read_answer};
+use hutong_client::registry::{Failure, Http, Registry, read_answer};
 use hutong_node::config::SchemaRegistry;
 use hutong_protocol::security::secret::Secret;
 use hutong_tls::client::ClientSettings;
@@ -214,7 +214,7 @@ fn of_dev_broker(connect: &ConnectArgs, cluster: Option<&mut Cluster>) -> Result
     let cluster_id = metadata.with_context(start)?.cluster_id;
     let remote = Remote { http: Http::new(DEV_URL, None, true), timeout: connect.timeout() };
     let owner = match remote.registry().get::<Value>("/v1/metadata/id") {
-        Err(RegistryFailure::Unreachable(why)) => bail!("{why}; {}", start()),
+        Err(Failure::Unreachable(why)) => bail!("{why}; {}", start()),
         answer => answer.unwrap_or_default(),
     };
     let owner = owner["scope"]["clusters"]["kafka-cluster"].as_str();
@@ -237,7 +237,7 @@ impl Remote {
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<T, RegistryFailure> {
+    ) -> Result<T, Failure> {
         read_answer(self.http.send(method, path, body, Instant::now() + self.timeout))
     }
 
@@ -245,20 +245,20 @@ impl Remote {
     fn greet(&self) -> Result<()> {
         let url = self.http.url();
         match self.registry().get::<Vec<String>>("/schemas/types") {
-            Err(RegistryFailure::Unreachable(why)) if why.contains("UnknownIssuer") => {
+            Err(Failure::Unreachable(why)) if why.contains("UnknownIssuer") => {
                 Err(anyhow!("{why}; name the registry's CA with --registry-ca"))
             }
-            Err(RegistryFailure::Unreachable(why)) if why.contains("CertificateRequired") => {
+            Err(Failure::Unreachable(why)) if why.contains("CertificateRequired") => {
                 Err(anyhow!("{why}; give a client certificate with --registry-certificate"))
             }
-            Err(RegistryFailure::Unreachable(why)) => Err(anyhow!("{why}; check its URL")),
-            Err(failure @ RegistryFailure::Refused { status: 401, .. }) => Err(anyhow!(
+            Err(Failure::Unreachable(why)) => Err(anyhow!("{why}; check its URL")),
+            Err(failure @ Failure::Refused { status: 401, .. }) => Err(anyhow!(
                 "the registry at {url} takes no request with this login: {failure}; put a user \
                  into its URL, or send it the brokers' login with --registry-same-login"
             )),
-            Err(failure @ RegistryFailure::Unusable(_)) => Err(anyhow!("{url}: {failure}")),
+            Err(failure @ Failure::Unusable(_)) => Err(anyhow!("{url}: {failure}")),
             // Old registries lack this path, and a login may lack the right for it.
-            Ok(_) | Err(RegistryFailure::Refused { .. }) => Ok(()),
+            Ok(_) | Err(Failure::Refused { .. }) => Ok(()),
         }
     }
 }

@@ -11,7 +11,7 @@ use super::output::{human_age, human_bytes, plural};
 use hutong_client::moment::Moment;
 use hutong_client::records::now_ms;
 use hutong_node::backup::cluster::Contents;
-use hutong_node::backup::stored::{BackupKind, StoredBackup};
+use hutong_node::backup::stored::{Backup, Kind};
 use hutong_protocol::model::text::printable;
 
 // This is no doc comment, because clap would show it instead of the command's own description.
@@ -41,19 +41,16 @@ impl StoredArgs {
     }
 
     /// Opens the newest backup that the options allow.
-    pub fn open(&self) -> Result<StoredBackup> {
+    pub fn open(&self) -> Result<Backup> {
         self.open_preferring(None, &std::env::temp_dir())
     }
 
     /// Opens the backup with this [`identity`] if the options allow it, and otherwise the newest
     /// one that they do. Files from a bucket go to a folder in `scratch`.
-    pub fn open_preferring(&self, preferred: Option<&str>, scratch: &Path) -> Result<StoredBackup> {
+    pub fn open_preferring(&self, preferred: Option<&str>, scratch: &Path) -> Result<Backup> {
         let is_early = |made_at_ms| self.before.is_none_or(|Moment(before)| made_at_ms < before);
         let Some(bucket) = self.store.open_place(&self.backup)? else {
-            return StoredBackup::open(
-                &self.dir(preferred, &is_early)?,
-                !self.ignore_checksums_file,
-            );
+            return Backup::open(&self.dir(preferred, &is_early)?, !self.ignore_checksums_file);
         };
         let beginning = self.name.as_deref().unwrap_or_default();
         let is_allowed =
@@ -66,7 +63,7 @@ impl StoredArgs {
         ensure!(self.name.is_none(), "--backup is for a bucket: name the directory itself");
         let place = &self.backup;
         if let Some(preferred) = preferred
-            && let Ok(Some(dir)) = StoredBackup::find(place, &|found| {
+            && let Ok(Some(dir)) = Backup::find(place, &|found| {
                 identity_of(found) == preferred && is_early(found.made_at_ms)
             })
         {
@@ -75,18 +72,18 @@ impl StoredArgs {
         if self.before.is_none() {
             return Ok(place.clone());
         }
-        StoredBackup::find(place, &|found| is_early(found.made_at_ms))?.with_context(|| {
+        Backup::find(place, &|found| is_early(found.made_at_ms))?.with_context(|| {
             format!("{} has no backup of a cluster from before that time", place.display())
         })
     }
 }
 
 /// A word that tells a backup from all others.
-pub fn identity(stored: &StoredBackup) -> String {
+pub fn identity(stored: &Backup) -> String {
     match (&stored.in_bucket, &stored.kind) {
         (Some(backup), _) => backup.name.text.clone(),
-        (None, BackupKind::Cluster(contents)) => identity_of(contents),
-        (None, BackupKind::Node(facts)) => format!("{:032x}", facts.directory),
+        (None, Kind::Cluster(contents)) => identity_of(contents),
+        (None, Kind::Node(facts)) => format!("{:032x}", facts.directory),
     }
 }
 
@@ -95,7 +92,7 @@ fn identity_of(contents: &Contents) -> String {
 }
 
 /// Where a backup is, as the subject of a sentence.
-pub fn named(stored: &StoredBackup) -> String {
+pub fn named(stored: &Backup) -> String {
     match &stored.in_bucket {
         Some(backup) => format!("the backup {} in {}", backup.name.text, backup.bucket),
         None => stored.dir.display().to_string(),
@@ -103,10 +100,10 @@ pub fn named(stored: &StoredBackup) -> String {
 }
 
 /// A sentence that says where a backup is, and what it has.
-pub fn described(stored: &StoredBackup) -> String {
+pub fn described(stored: &Backup) -> String {
     let what = match &stored.kind {
-        BackupKind::Cluster(contents) => summary(contents),
-        BackupKind::Node(facts) => {
+        Kind::Cluster(contents) => summary(contents),
+        Kind::Node(facts) => {
             format!("node {} of the cluster {}", facts.node_id, printable(&facts.cluster_id))
         }
     };

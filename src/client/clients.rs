@@ -18,7 +18,7 @@ const FENCED_FROM: i16 = 2;
 
 /// The clients of a cluster.
 #[derive(Debug, Default)]
-pub struct ClusterClients {
+pub struct Clients {
     /// In the order of their client ids. All connections with one identity are one client.
     pub all: Vec<DescribedClient>,
     /// For each node that hasn't listed all its clients: which are left out, and why.
@@ -41,7 +41,7 @@ pub enum Unlisted {
     NotOffered,
 }
 
-impl ClusterClients {
+impl Clients {
     /// A sentence that names the nodes and shards whose clients are missing, if there are any.
     pub fn problem(&self) -> Option<String> {
         (!self.left_out.is_empty())
@@ -53,26 +53,19 @@ impl ClusterClients {
 ///
 /// # Errors
 /// [`Unlisted`], or the first broker has failed.
-pub fn clients(
-    cluster: &mut Cluster,
-    topic: Option<&str>,
-    user: Option<&str>,
-) -> Result<ClusterClients> {
+pub fn clients(cluster: &mut Cluster, topic: Option<&str>, user: Option<&str>) -> Result<Clients> {
     let topic = topic.map(str::to_owned);
     let user = user.map(str::to_owned);
     add_up(cluster, &WantedClients { topic, user, from: 0 }, Sum::default())
 }
 
 /// Like [`clients`], but only with what their open connections have done.
-pub(crate) fn connected_clients(
-    cluster: &mut Cluster,
-    topic: Option<&str>,
-) -> Result<ClusterClients> {
+pub(crate) fn connected_clients(cluster: &mut Cluster, topic: Option<&str>) -> Result<Clients> {
     let wanted = WantedClients { topic: topic.map(str::to_owned), ..WantedClients::default() };
     add_up(cluster, &wanted, Sum { skips_departed: true, ..Sum::default() })
 }
 
-fn add_up(cluster: &mut Cluster, wanted: &WantedClients, mut sum: Sum) -> Result<ClusterClients> {
+fn add_up(cluster: &mut Cluster, wanted: &WantedClients, mut sum: Sum) -> Result<Clients> {
     let mut brokers = describe(cluster)?.brokers;
     brokers.sort_by_key(|broker| *broker.broker_id);
     // The metadata gives the brokers' addresses. It is only requested if that is needed, because a
@@ -113,7 +106,7 @@ fn add_up(cluster: &mut Cluster, wanted: &WantedClients, mut sum: Sum) -> Result
         format!("of node {node}, which is down or lacks the listener that is used here")
     }));
     let all = sum.clients.into_values().map(with_each_topic_once).collect();
-    Ok(ClusterClients { all, left_out, lacks_running_node })
+    Ok(Clients { all, left_out, lacks_running_node })
 }
 
 /// Asks for all brokers, also for those that are down. It checks the user's right, since each

@@ -389,4 +389,4 @@ pub fn topic(name: &str) -> TopicName {
 }
 
 /// A partition, by its topic and its number.
-pub type PartitionName = (TopicName, i32);
+pub type Key = (TopicName, i32);

@@ -8,7 +8,7 @@ use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 
 use crate::cluster::Cluster;
 use crate::settings::{Of, send_changes, to_alter};
-use hutong_protocol::kafka::admin_fields::{Certainty, LOSSES_TAG, Loss, LossCause};
+use hutong_protocol::kafka::admin_fields::{Cause, Certainty, LOSSES_TAG, Loss};
 
 /// So many topics with their changes fit into one request.
 const TOPICS_PER_REQUEST: usize = 500;
@@ -68,11 +68,11 @@ pub fn in_words(loss: &Loss) -> String {
             "the change may delete {records} of {topic}, since the leaders of some partitions \
              don't answer"
         ),
-        LossCause::Retention => format!("the change deletes {records} of {topic} at once"),
-        LossCause::InTrash => {
+        Cause::Retention => format!("the change deletes {records} of {topic} at once"),
+        Cause::InTrash => {
             format!("the change deletes {records} of {topic} in the trash at once")
         }
-        LossCause::Compaction => format!(
+        Cause::Compaction => format!(
             "the change lets compaction delete {records} of {topic}, which keeps only the last \
              value of each key"
         ),

@@ -6,10 +6,10 @@ use std::str::FromStr;
 use anyhow::{Context, Result};
 
 use super::moment::Moment;
-use crate::cluster::{Cluster, PartitionName, topic};
+use crate::cluster::{Cluster, Key, topic};
 use crate::connection::check;
 use crate::group::reset::topic_names;
-use crate::records::leaders::PartitionLeaders;
+use crate::records::leaders::Leaders;
 use crate::topic::offsets::{EARLIEST, LATEST, list_offsets};
 
 /// A position in a partition as the user names it: an offset, a distance from the end, or a time.
@@ -64,12 +64,12 @@ impl Position {
     pub fn find_all(
         self,
         cluster: &mut Cluster,
-        partitions: &[PartitionName],
+        partitions: &[Key],
         committed_only: bool,
-    ) -> Result<BTreeMap<PartitionName, i64>> {
+    ) -> Result<BTreeMap<Key, i64>> {
         let mut leaders = BTreeMap::new();
         for told in cluster.metadata(Some(&topic_names(partitions.iter())))?.topics {
-            leaders.insert(told.name.clone().unwrap_or_default(), PartitionLeaders::new(told)?);
+            leaders.insert(told.name.clone().unwrap_or_default(), Leaders::new(told)?);
         }
         let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for key @ (name, number) in partitions {

@@ -208,9 +208,7 @@ pub fn groups() -> Vec<Vec<u8>> {
 
     use hutong_core::coordinator::modern::member::{Current, MemberState, Profile, Subscription};
     use hutong_core::coordinator::modern::{ModernRecord, TopicPartition};
-    use hutong_core::coordinator::{
-        ClassicMember, ClassicState, CommittedOffset, GroupRecord, GroupStore,
-    };
+    use hutong_core::coordinator::{ClassicMember, ClassicState, CommittedOffset, Record, Store};
     use hutong_protocol::model::ids::{FirstKey, TopicId};
 
     let group = || "group".to_owned();
@@ -256,23 +254,23 @@ pub fn groups() -> Vec<Vec<u8>> {
     let key = FirstKey(1);
     let state = ClassicState { generation: 3, members: vec![member], ..ClassicState::default() };
     let all = [
-        GroupRecord::OffsetsCommitted { group: group(), offsets: vec![(key, offset.clone())] },
-        GroupRecord::OffsetsStaged {
+        Record::OffsetsCommitted { group: group(), offsets: vec![(key, offset.clone())] },
+        Record::OffsetsStaged {
             group: group(),
             producer_id: 7,
             number: 1,
             offsets: vec![(key, offset)],
         },
-        GroupRecord::Classic { group: group(), state },
-        GroupRecord::Modern { group: group(), records },
-        GroupRecord::Modern { group: group(), records: vec![ModernRecord::MemberGone { id }] },
-        GroupRecord::OffsetsExpired { group: group(), offsets: vec![(key, 1)] },
-        GroupRecord::OffsetsDeleted { group: group(), partitions: vec![FirstKey(2)] },
-        GroupRecord::GroupDeleted { group: "another".to_owned() },
+        Record::Classic { group: group(), state },
+        Record::Modern { group: group(), records },
+        Record::Modern { group: group(), records: vec![ModernRecord::MemberGone { id }] },
+        Record::OffsetsExpired { group: group(), offsets: vec![(key, 1)] },
+        Record::OffsetsDeleted { group: group(), partitions: vec![FirstKey(2)] },
+        Record::GroupDeleted { group: "another".to_owned() },
     ];
     let mut bytes = Vec::new();
     let mut seeds = Vec::new();
-    let mut store = GroupStore::default();
+    let mut store = Store::default();
     for record in all {
         record.encode(&mut bytes);
         seeds.push(bytes.clone());
@@ -290,9 +288,7 @@ pub fn groups() -> Vec<Vec<u8>> {
 
 /// The records of one transaction, a marker, and a message of each kind.
 pub fn transactions() -> Vec<Vec<u8>> {
-    use hutong_core::transactions::{
-        Envelope, Opened, Producer, TransactionPart, TransactionRecord,
-    };
+    use hutong_core::transactions::{Envelope, Opened, Part, Producer, TransactionRecord};
     use hutong_protocol::kafka::control_batch::Marker;
     use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
     use hutong_protocol::model::time::Wallclock;
@@ -304,8 +300,7 @@ pub fn transactions() -> Vec<Vec<u8>> {
     // Zeros are a valid value of nearly every field, so a kind and zeros make a whole item.
     let with_kind = |before: usize, kind: u8| [vec![0; before], vec![kind], vec![0; 64]].concat();
     let state = TransactionRecord::decode_all(&with_kind(0, 1)).next().unwrap().unwrap();
-    let parts =
-        vec![TransactionPart::Partition(FirstKey(1)), TransactionPart::Offsets(coordinator)];
+    let parts = vec![Part::Partition(FirstKey(1)), Part::Offsets(coordinator)];
     let mut bytes = Vec::new();
     let mut seeds = Vec::new();
     for record in [

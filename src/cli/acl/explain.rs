@@ -18,7 +18,7 @@ use hutong_client::settings::{Of, describe, value_of};
 use hutong_protocol::model::letters;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::acl::{
-    AccessQuestion, Acl, CLUSTER_NAME, Decision, Operation, ResourceKind, explain,
+    Acl, CLUSTER_NAME, Decision, Operation, Question, ResourceKind, explain,
 };
 use hutong_protocol::security::names::EVERYONE;
 
@@ -51,7 +51,7 @@ pub struct ExplainArgs {
 
 /// Whether a principal may do one operation on one resource, and why.
 struct Explanation<'a> {
-    asked: AccessQuestion<'a>,
+    asked: Question<'a>,
     is_allowed: bool,
     reason: String,
     acl: Option<&'a Acl>,
@@ -74,7 +74,7 @@ pub fn run(cluster: &mut Cluster, args: &ExplainArgs) -> Result<()> {
     for Resource { kind, name } in resources {
         for &operation in if wants_all { operations_on(kind) } else { &args.operations[..] } {
             check_operation(operation, kind)?;
-            let asked = AccessQuestion { principal, host, operation, kind, name };
+            let asked = Question { principal, host, operation, kind, name };
             let mut explanation = judge(asked, acls.as_ref(), &settings);
             if let (ResourceKind::Topic, Operation::Read, Some(sources)) =
                 (kind, operation, sources.get(name))
@@ -129,8 +129,7 @@ fn with_sources<'a>(
         return allowed;
     };
     let asked = allowed.asked;
-    let mut each =
-        sources.iter().map(|name| judge(AccessQuestion { name, ..asked }, acls, settings));
+    let mut each = sources.iter().map(|name| judge(Question { name, ..asked }, acls, settings));
     each.find(|source| !source.is_allowed).map_or(allowed, |source| {
         let name = source.asked.name;
         let why = &source.reason;
@@ -152,7 +151,7 @@ fn acls_on(cluster: &mut Cluster, resources: &[Resource<'_>]) -> Result<Option<B
 }
 
 fn judge<'a>(
-    asked: AccessQuestion<'a>,
+    asked: Question<'a>,
     acls: Option<&'a BTreeSet<Acl>>,
     settings: &AccessSettings,
 ) -> Explanation<'a> {
@@ -163,7 +162,7 @@ fn judge<'a>(
     }
     // CREATE on the cluster is enough for any topic.
     if (asked.kind, asked.operation) == (ResourceKind::Topic, Operation::Create) {
-        let wider = AccessQuestion { kind: ResourceKind::Cluster, name: CLUSTER_NAME, ..asked };
+        let wider = Question { kind: ResourceKind::Cluster, name: CLUSTER_NAME, ..asked };
         let wider = judge(wider, Some(acls), settings);
         if wider.is_allowed {
             return Explanation { asked, ..wider };
@@ -186,7 +185,7 @@ fn judge<'a>(
     Explanation { asked, is_allowed, reason, acl }
 }
 
-fn counts_for_some_hosts(acl: &Acl, asked: AccessQuestion<'_>) -> bool {
+fn counts_for_some_hosts(acl: &Acl, asked: Question<'_>) -> bool {
     acl.names_addresses()
         && acl.is_on(asked.kind, asked.name)
         && (acl.principal == asked.principal || acl.principal == EVERYONE)
@@ -195,7 +194,7 @@ fn counts_for_some_hosts(acl: &Acl, asked: AccessQuestion<'_>) -> bool {
 
 impl Explanation<'_> {
     fn to_text(&self) -> String {
-        let AccessQuestion { principal, operation, kind, name, .. } = self.asked;
+        let Question { principal, operation, kind, name, .. } = self.asked;
         let verdict = if self.is_allowed { "allowed" } else { "denied" };
         let line =
             format!("{principal} is {verdict} {operation} on {kind} {name}: {}", self.reason);
@@ -224,7 +223,7 @@ mod tests {
         let operation = Operation::Read;
         let kind = ResourceKind::Topic;
         let none = BTreeSet::new();
-        let asked = AccessQuestion { principal: "User:ann", host: "", operation, kind, name: "t" };
+        let asked = Question { principal: "User:ann", host: "", operation, kind, name: "t" };
         for (name, value, is_allowed, reason) in [
             (ALLOW_EVERYONE, Some("true"), true, "has no ACL"),
             ("hutong.node.super.users", Some("User:b; User:ann"), true, "a super user"),

@@ -5,7 +5,7 @@ use std::num::{NonZeroU8, NonZeroU32};
 
 use anyhow::{Result, anyhow, ensure};
 
-use super::file::{DeclaredSettings, DeclaredTopic};
+use super::file::{DeclaredTopic, Settings};
 use hutong_client::cluster::Cluster;
 use hutong_client::settings::{Of, own};
 use hutong_client::topic::change::{self, NewTopic};
@@ -24,12 +24,12 @@ pub fn is_state(setting: &str) -> bool {
 }
 
 /// Whether the cluster has made the topic with these settings, for dead letters.
-pub fn is_automatic(settings: &DeclaredSettings) -> bool {
+pub fn is_automatic(settings: &Settings) -> bool {
     settings.0.contains_key(letters::GROUP)
 }
 
 /// Whether the cluster has chosen a setting of a topic for dead letters that it has made.
-pub fn is_chosen(settings: &DeclaredSettings, setting: &str) -> bool {
+pub fn is_chosen(settings: &Settings, setting: &str) -> bool {
     let overrides = settings.0.get(letters::OVERRIDES).map_or("", String::as_str);
     is_automatic(settings)
         && letters::CHOSEN.contains(&setting)
@@ -37,8 +37,8 @@ pub fn is_chosen(settings: &DeclaredSettings, setting: &str) -> bool {
 }
 
 /// The settings that were set for all brokers.
-pub fn cluster(cluster: &mut Cluster) -> Result<DeclaredSettings> {
-    Ok(DeclaredSettings(own(cluster, &[Of::Cluster])?.into_values().flatten().collect()))
+pub fn cluster(cluster: &mut Cluster) -> Result<Settings> {
+    Ok(Settings(own(cluster, &[Of::Cluster])?.into_values().flatten().collect()))
 }
 
 /// The existing topics whose names `is_wanted` accepts, with their own settings.
@@ -51,14 +51,14 @@ pub fn topics(
             partitions: NonZeroU32::new(topic.partitions.len() as u32),
             replication_factor: NonZeroU8::new(metadata::replicas(&topic) as u8),
             has_more_replicas: metadata::more_replicas(&topic).is_some(),
-            settings: DeclaredSettings::default(),
+            settings: Settings::default(),
         };
         (metadata::name(&topic), found)
     });
     let mut topics = BTreeMap::from_iter(existing.filter(|(name, _)| is_wanted(name)));
     let resources = Vec::from_iter(topics.keys().map(|name| Of::Topic(name)));
     for (name, values) in own(cluster, &resources)? {
-        topics.entry(name).and_modify(|topic| topic.settings = DeclaredSettings(values));
+        topics.entry(name).and_modify(|topic| topic.settings = Settings(values));
     }
     Ok(topics)
 }
@@ -94,8 +94,8 @@ pub fn has_records(cluster: &mut Cluster, name: &str) -> Result<bool> {
 pub fn groups<'a>(
     cluster: &mut Cluster,
     ids: impl Iterator<Item = &'a String>,
-) -> Result<BTreeMap<String, DeclaredSettings>> {
+) -> Result<BTreeMap<String, Settings>> {
     let found = own(cluster, &Vec::from_iter(ids.map(|id| Of::Group(id))))?.into_iter();
     let with_settings = found.filter(|(_, values)| !values.is_empty());
-    Ok(with_settings.map(|(id, values)| (id, DeclaredSettings(values))).collect())
+    Ok(with_settings.map(|(id, values)| (id, Settings(values))).collect())
 }

@@ -20,9 +20,9 @@ use hutong_tls::secret_file::{read_password, stray_space};
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct File {
-    pub cluster: DeclaredSettings,
+    pub cluster: Settings,
     pub topics: BTreeMap<String, DeclaredTopic>,
-    pub groups: BTreeMap<String, DeclaredSettings>,
+    pub groups: BTreeMap<String, Settings>,
     pub users: BTreeMap<String, User>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub acls: Vec<Acls>,
@@ -39,7 +39,7 @@ pub struct DeclaredTopic {
     #[serde(skip)]
     pub has_more_replicas: bool,
     #[serde(skip_serializing_if = "is_default")]
-    pub settings: DeclaredSettings,
+    pub settings: Settings,
 }
 
 #[derive(Default, Deserialize, Serialize)]
@@ -53,7 +53,7 @@ pub struct User {
 /// Settings by their full, dotted names. The values are as a broker takes them, without units.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(try_from = "Table", into = "Table")]
-pub struct DeclaredSettings(pub BTreeMap<String, String>);
+pub struct Settings(pub BTreeMap<String, String>);
 
 impl File {
     /// Reads the TOML file, and the password files that it names. An error names the faulty file.
@@ -109,7 +109,7 @@ impl File {
     }
 }
 
-impl DeclaredSettings {
+impl Settings {
     /// Adds the settings of a TOML table, with `prefix` before their names. TOML turns a name with
     /// dots into nested tables, which are flattened again here.
     fn add(&mut self, prefix: &str, table: Table) -> Result<(), String> {
@@ -129,17 +129,17 @@ impl DeclaredSettings {
     }
 }
 
-impl TryFrom<Table> for DeclaredSettings {
+impl TryFrom<Table> for Settings {
     type Error = String;
 
-    fn try_from(table: Table) -> Result<DeclaredSettings, String> {
-        let mut settings = DeclaredSettings::default();
+    fn try_from(table: Table) -> Result<Settings, String> {
+        let mut settings = Settings::default();
         settings.add("", table).map(|()| settings)
     }
 }
 
-impl From<DeclaredSettings> for Table {
-    fn from(settings: DeclaredSettings) -> Table {
+impl From<Settings> for Table {
+    fn from(settings: Settings) -> Table {
         let all = settings.0.iter();
         all.map(|(name, value)| (name.clone(), with_unit(name, value).into())).collect()
     }

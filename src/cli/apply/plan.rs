@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
-use super::file::{DeclaredSettings, DeclaredTopic, File, with_unit};
+use super::file::{DeclaredTopic, File, Settings, with_unit};
 use super::order::settings::{AllSettings, between};
 use super::{DeletionKind, current};
 use crate::access_settings::{ALLOW_EVERYONE, AUTHORIZER, SUPER_USERS};
@@ -92,11 +92,7 @@ pub(super) fn plan<'a>(
     let mut plan =
         ApplyPlan { file, delete, purpose, steps: Vec::new(), settings: Default::default() };
     let needs_cluster_settings = !file.cluster.0.is_empty() || plan.deletes(DeletionKind::Settings);
-    let old = if needs_cluster_settings {
-        current::cluster(cluster)?
-    } else {
-        DeclaredSettings::default()
-    };
+    let old = if needs_cluster_settings { current::cluster(cluster)? } else { Settings::default() };
     let topics = current::topics(cluster, |name| file.topics.contains_key(name))?;
     for (name, new) in &file.topics {
         if let Some(old) = topics.get(name) {
@@ -158,9 +154,9 @@ impl<'a> ApplyPlan<'a> {
         &self,
         cluster: &mut Cluster,
         of: Of<'_>,
-        old: &DeclaredSettings,
-        named: &DeclaredSettings,
-    ) -> Result<DeclaredSettings> {
+        old: &Settings,
+        named: &Settings,
+    ) -> Result<Settings> {
         // The settings that control access are planned together with the ACLs.
         let controls_access = |key: &str| of == Of::Cluster && OF_ACCESS.contains(&key);
         let mut target = old.clone();
@@ -194,7 +190,7 @@ impl<'a> ApplyPlan<'a> {
     fn cluster_and_topic_settings(
         &mut self,
         cluster: &mut Cluster,
-        old: &DeclaredSettings,
+        old: &Settings,
         topics: &BTreeMap<String, DeclaredTopic>,
     ) -> Result<()> {
         let topics = topics.iter().map(|(name, topic)| (name.clone(), topic.settings.clone()));
@@ -206,8 +202,8 @@ impl<'a> ApplyPlan<'a> {
         }
         // Only a user who changes the cluster's settings needs the right to read them.
         let started = match before.cluster == after.cluster {
-            true => DeclaredSettings::default(),
-            false => DeclaredSettings(settings::started_with(cluster)?),
+            true => Settings::default(),
+            false => Settings(settings::started_with(cluster)?),
         };
         for step in between(&before, &after, &started) {
             match step.topic {
@@ -221,13 +217,7 @@ impl<'a> ApplyPlan<'a> {
 
     /// Adds a step that replaces the old settings of a resource by exactly the new ones, unless
     /// they are equal.
-    pub fn settings(
-        &mut self,
-        of: fn(&str) -> Of<'_>,
-        name: &str,
-        old: &DeclaredSettings,
-        new: &DeclaredSettings,
-    ) {
+    pub fn settings(&mut self, of: fn(&str) -> Of<'_>, name: &str, old: &Settings, new: &Settings) {
         let set = new.0.iter().filter(|(key, new)| old.0.get(*key) != Some(new));
         let set = Vec::from_iter(
             set.map(|(key, value)| Setting { key: key.into(), value: value.into() }),
@@ -366,7 +356,7 @@ impl<'a> ApplyPlan<'a> {
 
     fn groups(&mut self, cluster: &mut Cluster) -> Result<()> {
         let new = &self.file.groups;
-        let none = &DeclaredSettings::default();
+        let none = &Settings::default();
         let mut ids = BTreeSet::from_iter(new.keys().cloned());
         if self.deletes(DeletionKind::Settings) {
             ids.extend(settings::groups(cluster)?);
@@ -419,11 +409,7 @@ impl<'a> ApplyPlan<'a> {
 }
 
 /// The changes that lead from the `old` settings of a resource to its `new` ones.
-fn differences<'a>(
-    of: Of<'a>,
-    old: &'a DeclaredSettings,
-    new: &'a DeclaredSettings,
-) -> Changes<'a> {
+fn differences<'a>(of: Of<'a>, old: &'a Settings, new: &'a Settings) -> Changes<'a> {
     let set = new.0.iter().filter(|(key, new)| old.0.get(*key) != Some(new));
     let set = set.map(|(key, value)| (key.as_str(), Some(value.as_str())));
     let unset = old.0.keys().filter(|key| !new.0.contains_key(*key));

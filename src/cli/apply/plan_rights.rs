@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 
 use super::DeletionKind;
-use super::file::DeclaredSettings;
+use super::file::Settings;
 use super::order::rights::{Rights, RightsChange, between};
 use super::plan::{ApplyPlan, PlanPurpose, is_same};
 use crate::access_settings::{ALLOW_EVERYONE, AUTHORIZER, AccessSettings, SUPER_USERS};
@@ -31,7 +31,7 @@ fn unless_off(read: Result<BTreeSet<Acl>>) -> Result<Option<BTreeSet<Acl>>> {
 
 impl<'a> ApplyPlan<'a> {
     /// Adds the steps for users and ACLs. `old` are the cluster's present settings.
-    pub fn rights(&mut self, cluster: &mut Cluster, old: &DeclaredSettings) -> Result<()> {
+    pub fn rights(&mut self, cluster: &mut Cluster, old: &Settings) -> Result<()> {
         let file = self.file;
         let is_true_before =
             |name: &str| old.0.get(name).is_some_and(|value| is_same(value, "true"));
@@ -95,7 +95,7 @@ impl<'a> ApplyPlan<'a> {
 
     fn switch(&mut self, name: &str, was: bool) {
         let [old, new] = [was.to_string(), self.file.cluster.0[name].clone()]
-            .map(|value| DeclaredSettings([(name.into(), value)].into()));
+            .map(|value| Settings([(name.into(), value)].into()));
         self.settings(|_| Of::Cluster, "", &old, &new);
     }
 
@@ -164,7 +164,7 @@ impl<'a> ApplyPlan<'a> {
         let as_settings = |list: &str| {
             let all =
                 BTreeSet::from_iter(list.split(';').map(str::trim).filter(|name| !name.is_empty()));
-            DeclaredSettings([(SUPER_USERS.into(), Vec::from_iter(all).join(";"))].into())
+            Settings([(SUPER_USERS.into(), Vec::from_iter(all).join(";"))].into())
         };
         let both = as_settings(&format!("{old};{new}"));
         if both != as_settings(new) {

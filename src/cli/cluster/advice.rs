@@ -49,7 +49,7 @@ impl TopicSpread {
     }
 }
 
-type TopicSpreads = BTreeMap<String, TopicSpread>;
+type Topics = BTreeMap<String, TopicSpread>;
 
 impl Cluster<'_> {
     /// The advice for the cluster's status: one sentence for each thing that an operator should
@@ -118,9 +118,9 @@ impl Cluster<'_> {
     }
 
     /// The topics that this login may describe.
-    fn topics(&self) -> anyhow::Result<TopicSpreads> {
+    fn topics(&self) -> anyhow::Result<Topics> {
         let mut client = self.client()?;
-        let mut topics = TopicSpreads::new();
+        let mut topics = Topics::new();
         for ((name, _), place) in places_at(client.any(), &[])? {
             let spread = topics.entry(printable(&name)).or_default();
             spread.partitions += 1;
@@ -145,12 +145,7 @@ fn queue_name(queue: &SubscribedQueues) -> String {
 
 /// Advice for a cluster whose partitions lie in too many journals for its disks, or in too few to
 /// use all its CPUs.
-fn of_journals(
-    layout: &Layout,
-    journals: usize,
-    shards: usize,
-    topics: &TopicSpreads,
-) -> Option<String> {
+fn of_journals(layout: &Layout, journals: usize, shards: usize, topics: &Topics) -> Option<String> {
     let used = BTreeSet::from_iter(topics.values().flat_map(|topic| &topic.groups));
     let held = |node| used.iter().filter(|group| layout.holders(***group).contains(node)).count();
     let (most, node) = layout.nodes.keys().map(|node| (held(node), node)).max()?;
@@ -213,13 +208,13 @@ fn at_present(found: &ClusterState) -> String {
 }
 
 /// The names of some topics as a list. `None` if there is no such topic.
-fn named(topics: &TopicSpreads, is_meant: impl Fn(&TopicSpread) -> bool) -> Option<String> {
+fn named(topics: &Topics, is_meant: impl Fn(&TopicSpread) -> bool) -> Option<String> {
     let names = topics.iter().filter(|(_, topic)| is_meant(topic));
     Some(list(&Vec::from_iter(names.map(|(name, _)| name)))).filter(|names| !names.is_empty())
 }
 
 /// Advice for the topics with partitions in group 0.
-fn of_catalog(layout: &Layout, topics: &TopicSpreads) -> Option<String> {
+fn of_catalog(layout: &Layout, topics: &Topics) -> Option<String> {
     let are_spared = layout.spares_catalog();
     let matters = are_spared || layout.count_members() > REPLICAS_USUAL;
     let names = named(topics, |topic| {
@@ -233,7 +228,7 @@ fn of_catalog(layout: &Layout, topics: &TopicSpreads) -> Option<String> {
 }
 
 /// The reason why the cluster has fewer groups than shards, if a topic could use more of them.
-fn of_supply(supply: &Supply, journals: Option<usize>, topics: &TopicSpreads) -> Option<String> {
+fn of_supply(supply: &Supply, journals: Option<usize>, topics: &Topics) -> Option<String> {
     // `of_journals` speaks of the limit that the setting makes.
     let is_said = supply.lacking == 0 && journals.is_some();
     let matters = topics.values().any(|topic| topic.partitions > supply.open as usize);
@@ -242,7 +237,7 @@ fn of_supply(supply: &Supply, journals: Option<usize>, topics: &TopicSpreads) ->
 
 /// Advice for the topics that could be spread over more shards. Without the `supply`,
 /// only nodes are counted.
-fn of_topics(layout: &Layout, supply: Option<&Supply>, topics: &TopicSpreads) -> Option<String> {
+fn of_topics(layout: &Layout, supply: Option<&Supply>, topics: &Topics) -> Option<String> {
     let nodes = layout.count_members();
     let shards = supply.map_or(0, |supply| supply.shards.min(supply.open + supply.lacking));
     let is_spared = |group: RaftGroupId| group == CATALOG_GROUP && layout.spares_catalog();
@@ -279,7 +274,7 @@ mod tests {
             let groups = groups.iter().copied().map(RaftGroupId).collect();
             (name.to_owned(), TopicSpread { partitions, groups, would_move: true, stays: false })
         };
-        let topics = TopicSpreads::from([
+        let topics = Topics::from([
             topic("old", 3, &[0, 1, 2]),
             topic("wide", 8, &[1, 2]),
             topic("small", 1, &[1]),
@@ -299,7 +294,7 @@ mod tests {
             would_move: true,
             stays: false,
         };
-        let topics = TopicSpreads::from([("t".to_owned(), spread)]);
+        let topics = Topics::from([("t".to_owned(), spread)]);
         let said = |open| {
             let supply = Supply { shards: 12, open, lacking: 0, obstacle: None };
             of_topics(&layout, Some(&supply), &topics)

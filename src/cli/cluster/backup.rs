@@ -19,7 +19,7 @@ use hutong_node::backup::Committed;
 use hutong_node::backup::cluster::{BackupOrder, back_up, objects};
 use hutong_node::backup::in_bucket::InBucket;
 use hutong_node::backup::restore::{self, HELD, HOLD_LONGER, Restored};
-use hutong_node::backup::stored::StoredBackup;
+use hutong_node::backup::stored::Backup;
 use hutong_node::config::peers::{self, PeerList};
 use hutong_node::data_dir::read_facts;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -200,8 +200,7 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
              --without-missing-packs"
         );
     }
-    let order =
-        restore::RestoreOrder { to: &args.dir, node, nodes: &nodes, holds_retention, only: None };
+    let order = restore::Order { to: &args.dir, node, nodes: &nodes, holds_retention, only: None };
     let restored = stored.restore(&order, &mut progress)?;
     drop(shown);
     let Restored { own_groups: own, all_groups: all, .. } = restored;
@@ -231,7 +230,7 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
 
 /// The lines that name the restored records and offsets which have passed their retention, and say
 /// how long they stay. A last line tells of a level that must rise first.
-fn of_retention(stored: &StoredBackup, restored: &Restored) -> String {
+fn of_retention(stored: &Backup, restored: &Restored) -> String {
     let topics = restored.expired.topics.iter().filter(|(_, records)| records.expired > 0);
     let topics = topics.map(|(name, records)| {
         format!(

@@ -11,7 +11,7 @@ use crate::output::{human_bytes, plural, print, table};
 use hutong_client::cluster::Cluster as Client;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::{Layout, NodeState};
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_core::shard::peers::wire::{self, Request};
 use hutong_node::net::node_connection::NodeConnection;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -121,7 +121,7 @@ impl Cluster<'_> {
     }
 
     /// The plan for leaders and replicas, the change that asks for it, and the node to ask.
-    fn plan_balance(&self) -> anyhow::Result<(BalancePlan, LayoutChange, NodeConnection)> {
+    fn plan_balance(&self) -> anyhow::Result<(BalancePlan, Change, NodeConnection)> {
         let found = self.query_state()?;
         let up = found.nodes.iter().filter(|node| node.problem.is_none());
         // The controller, which is the leader of Raft group 0, is asked for the layout if it is up.
@@ -140,7 +140,7 @@ impl Cluster<'_> {
             found.nodes.iter().any(|node| node.id == id.0 as i32 && node.problem.is_none())
         };
         let loads = loads::ask(&mut node)?.loads;
-        let change = LayoutChange::BalanceLoads { epoch: now.epoch, loads: loads.clone() };
+        let change = Change::BalanceLoads { epoch: now.epoch, loads: loads.clone() };
         let plan = BalancePlan { next: now.balanced(is_up, &loads)?, now, loads };
         Ok((plan, change, node))
     }

@@ -16,7 +16,7 @@ use crate::progress::ProgressLine;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::Login;
 use hutong_client::quorum::Led;
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_node::config::peers::Peer;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_node::net::node_connection::NodeConnection;
@@ -148,7 +148,7 @@ impl Cluster<'_> {
         self.check_address(&args.node)?;
         let Peer { node, host, port } = args.node.clone();
         let before = self.query_state().ok().filter(|_| args.wait.wait > 0);
-        self.change(LayoutChange::Add { node, host, port })?;
+        self.change(Change::Add { node, host, port })?;
         print(&format!("node {node} added; it gets its Raft groups\n"))?;
         let mut good_checks = 0;
         self.wait(&args.wait, "it has its Raft groups", |found| {
@@ -240,7 +240,7 @@ impl Cluster<'_> {
     pub fn drain(&self, args: &DrainArgs) -> anyhow::Result<()> {
         let node = NodeId(args.node);
         let lost = self.query_state()?.leaderless();
-        self.change(LayoutChange::Drain { node, drains: !args.undo })?;
+        self.change(Change::Drain { node, drains: !args.undo })?;
         if args.undo {
             return print(&format!("node {node} may lead Raft groups again\n"));
         }
@@ -257,7 +257,7 @@ impl Cluster<'_> {
     pub fn transfer(&self, args: &TransferArgs) -> anyhow::Result<()> {
         let group = RaftGroupId(args.group);
         let to = NodeId(args.node);
-        self.change(LayoutChange::Transfer { group, to })?;
+        self.change(Change::Transfer { group, to })?;
         print(&format!("moving the leader of Raft group {group} to node {to}\n"))?;
         self.wait(&args.wait, &format!("node {to} leads Raft group {group}"), |found| {
             found.led_by(to.0 as i32).any(|led| led == group.0 as i32)
@@ -268,7 +268,7 @@ impl Cluster<'_> {
     pub fn add_groups(&self, args: &AddGroupsArgs) -> anyhow::Result<()> {
         let Some(count) = args.count else { return self.show_supply() };
         let before = self.query_state()?.groups.len();
-        self.change(LayoutChange::AddGroups { count, copies: args.replicas })?;
+        self.change(Change::AddGroups { count, copies: args.replicas })?;
         let count = count as usize;
         print(&format!("{} more\n", plural(count, "Raft group")))?;
         self.wait(&args.wait, "each has a leader", |found| {
@@ -290,7 +290,7 @@ impl Cluster<'_> {
     }
 
     /// Asks a node to change the cluster's layout, and tries again after a temporary refusal.
-    pub(super) fn change(&self, change: LayoutChange) -> anyhow::Result<()> {
+    pub(super) fn change(&self, change: Change) -> anyhow::Result<()> {
         self.ask_patiently(&AdminCall::Change(change)).map(drop)
     }
 

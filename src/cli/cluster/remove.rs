@@ -15,7 +15,7 @@ use crate::progress::ProgressLine;
 use crate::topic::delete::delete_for_good;
 use hutong_client::connection::Endpoint;
 use hutong_core::metadata::layout::NodeState;
-use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, Change};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::refusal::RefusalCode;
 use hutong_protocol::model::text::printable;
@@ -62,7 +62,7 @@ impl Cluster<'_> {
         if !args.delete_topics.is_empty() {
             cluster.delete_lost_topics(node, &args.delete_topics)?;
         }
-        match cluster.change(LayoutChange::Remove { node }) {
+        match cluster.change(Change::Remove { node }) {
             // An earlier command has begun to remove the node, but didn't wait for the end.
             Err(error) if refusal_code(&error) == RefusalCode::BeingRemoved => {}
             removed => removed?,
@@ -79,7 +79,7 @@ impl Cluster<'_> {
     }
 
     fn cancel_removal(&self, node: NodeId, wait: &WaitArgs) -> anyhow::Result<()> {
-        self.change(LayoutChange::CancelRemoval { node })?;
+        self.change(Change::CancelRemoval { node })?;
         print(&format!(
             "node {node} stays; 'hutong cluster balance' gives it its share of the Raft groups \
              again\n"
@@ -147,7 +147,7 @@ impl Cluster<'_> {
             return Ok(Some(format!("it is still in {left} of the Raft groups")));
         }
         let passing = [RefusalCode::StillNeeded, RefusalCode::LayoutChanged];
-        match self.change(LayoutChange::Forget { node }) {
+        match self.change(Change::Forget { node }) {
             Err(error) if passing.contains(&refusal_code(&error)) => Ok(Some(error.to_string())),
             forgotten => forgotten.map(|()| None),
         }

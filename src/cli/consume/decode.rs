@@ -13,10 +13,10 @@ use hutong_client::json::print::DecodedField;
 use hutong_client::records::Record;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_client::registry::{
-    Cache, Decoded, Decoder, RegistryFailure, Subjects, field_of, name_in_words,
+    Cache, Decoded, Decoder, Failure, Subjects, field_of, name_in_words,
 };
 use hutong_schema::registry::subject::DEFAULT_CONTEXT;
-use hutong_schema::wire::RecordPart;
+use hutong_schema::wire::Part;
 
 /// So many fields that stay undecoded get a warning of their own. After them, each power of ten
 /// does.
@@ -64,7 +64,7 @@ impl Decoding {
     /// The reason, with [`Undecoded`] as its context.
     pub fn decode(
         &self,
-        part: RecordPart,
+        part: Part,
         (topic, partition): (&str, i32),
         record: &Record<'_>,
     ) -> Result<Option<DecodedField>> {
@@ -80,10 +80,7 @@ impl Decoding {
             Some(Decoded { name, json: Ok(json) }) => {
                 return Ok(Some(DecodedField { name, json: json.text }));
             }
-            Some(Decoded {
-                json: Err(failure @ RegistryFailure::Refused { status: 401, .. }),
-                ..
-            }) => {
+            Some(Decoded { json: Err(failure @ Failure::Refused { status: 401, .. }), .. }) => {
                 return Err(Error::new(failure).context(place()));
             }
             Some(Decoded { name, json: Err(why) }) => {
@@ -102,12 +99,7 @@ impl Decoding {
     }
 
     /// Fails if the registry is away. That says nothing about the record, so it is asked again.
-    fn attempt(
-        &self,
-        context: &str,
-        part: RecordPart,
-        record: &Record<'_>,
-    ) -> Result<Option<Decoded>> {
+    fn attempt(&self, context: &str, part: Part, record: &Record<'_>) -> Result<Option<Decoded>> {
         // A decoder that has met unknown ids stops asking. Here, each record must be tried.
         match Decoder::new(self.remote.registry(), &self.cache).decode(context, part, record) {
             Some(Decoded { name, json: Err(failure) }) if failure.may_pass() => {

@@ -109,10 +109,10 @@ fn braced<'a>(rest: &mut Chars<'a>) -> Result<Option<&'a str>, &'static str> {
 
 impl Format {
     /// Whether the format prints anything of the key, or of the value.
-    pub fn shows(&self, wanted: wire::RecordPart) -> bool {
+    pub fn shows(&self, wanted: wire::Part) -> bool {
         self.0.iter().any(|part| match wanted {
-            wire::RecordPart::Key => matches!(part, FormatPart::Key(_) | FormatPart::KeySize),
-            wire::RecordPart::Value => matches!(part, FormatPart::Value(_) | FormatPart::ValueSize),
+            wire::Part::Key => matches!(part, FormatPart::Key(_) | FormatPart::KeySize),
+            wire::Part::Value => matches!(part, FormatPart::Value(_) | FormatPart::ValueSize),
         })
     }
 

@@ -14,7 +14,7 @@ use super::pipe::{Pipe, Piped};
 use crate::output::write_failure;
 use hutong_client::json::print::{DecodedField, put_decoded};
 use hutong_client::records::Record;
-use hutong_schema::wire::RecordPart;
+use hutong_schema::wire::Part;
 
 /// How many bytes of formatted records are collected for one write to standard output.
 const WRITE_BYTES: usize = 32 << 10;
@@ -137,7 +137,7 @@ impl RecordPrinter {
             Some(format) if !format.shows(part) => Ok(None),
             _ => decoding.decode(part, place, record),
         };
-        Ok([decode(RecordPart::Key)?, decode(RecordPart::Value)?])
+        Ok([decode(Part::Key)?, decode(Part::Value)?])
     }
 
     /// Writes out all records that were added.

@@ -16,7 +16,7 @@ use anyhow::{Error, Result};
 use super::decode::Undecoded;
 use super::pipe::{Pipe, Piped, READER_GRACE};
 use super::printer::RecordPrinter;
-use hutong_client::cluster::PartitionName;
+use hutong_client::cluster::Key;
 use hutong_client::group::member::Offsets;
 use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
 use hutong_client::records::Fetched;
@@ -65,7 +65,7 @@ impl PartitionCursor {
 pub struct ConsumeProgress {
     printer: Mutex<RecordPrinter>,
     pub pipe: Option<Arc<Pipe>>,
-    cursors: Mutex<BTreeMap<PartitionName, PartitionCursor>>,
+    cursors: Mutex<BTreeMap<Key, PartitionCursor>>,
     is_releasing: AtomicBool,
     has_enough: AtomicBool,
 }
@@ -84,7 +84,7 @@ impl ConsumeProgress {
 
     /// Locks the state of all partitions that are read. No thread does I/O while it holds this
     /// lock.
-    pub fn cursors(&self) -> MutexGuard<'_, BTreeMap<PartitionName, PartitionCursor>> {
+    pub fn cursors(&self) -> MutexGuard<'_, BTreeMap<Key, PartitionCursor>> {
         self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -106,7 +106,7 @@ impl ConsumeProgress {
     }
 
     /// Stops reading all partitions, and returns them.
-    pub fn release(&self) -> BTreeMap<PartitionName, PartitionCursor> {
+    pub fn release(&self) -> BTreeMap<Key, PartitionCursor> {
         self.is_releasing.store(true, Ordering::SeqCst);
         let began = Instant::now();
         let is_late = || began.elapsed() >= READER_GRACE;
@@ -178,7 +178,7 @@ impl ConsumeProgress {
     /// if another thread has meanwhile changed that offset, or given the partition up.
     fn advance(
         &self,
-        partition: &PartitionName,
+        partition: &Key,
         topic_id: Option<TopicId>,
         written: &mut i64,
         next: i64,
@@ -200,6 +200,6 @@ impl ConsumeProgress {
 }
 
 /// The offsets to commit for these partitions.
-pub fn offsets_of(cursors: &BTreeMap<PartitionName, PartitionCursor>) -> Offsets {
+pub fn offsets_of(cursors: &BTreeMap<Key, PartitionCursor>) -> Offsets {
     cursors.iter().map(|(partition, cursor)| (partition.clone(), cursor.first_unread())).collect()
 }

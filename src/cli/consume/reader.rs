@@ -11,7 +11,7 @@ use super::ConsumeArgs;
 use super::progress::ConsumeProgress;
 use crate::complain;
 use crate::limits::CONSOLE_FETCH_BYTES;
-use hutong_client::cluster::{Dialer, PartitionName};
+use hutong_client::cluster::{Dialer, Key};
 use hutong_client::connection::{Connection, check};
 use hutong_client::records::leaders::TopicIds;
 use hutong_client::records::retry::is_final;
@@ -29,7 +29,7 @@ pub enum Event {
     /// The reader has nothing more to read, so the command may be done.
     Idle,
     /// These partitions lack the offsets at which they were fetched.
-    OutOfRange(Vec<PartitionName>),
+    OutOfRange(Vec<Key>),
     /// This broker's reader has ended, so the leaders of its partitions must be found again.
     Lost(i32, Error),
     /// The command can't go on.
@@ -118,7 +118,7 @@ impl BrokerReader {
         }
     }
 
-    fn wanted(&self) -> (Vec<(PartitionName, i64)>, TopicIds) {
+    fn wanted(&self) -> (Vec<(Key, i64)>, TopicIds) {
         let cursors = self.progress.cursors();
         let own = cursors
             .iter()

@@ -19,7 +19,7 @@ use super::reader::{self, Event};
 use super::topics::ConsumedTopics;
 use crate::complain;
 use crate::output::StdoutClosed;
-use hutong_client::cluster::{Cluster, PartitionName};
+use hutong_client::cluster::{Cluster, Key};
 use hutong_client::group::member::{GroupConsumer, Offsets};
 use hutong_client::moment::looks_like_seconds;
 use hutong_client::position::Position;
@@ -91,7 +91,7 @@ pub fn run(
 
 impl ConsumeSession<'_> {
     /// The partitions that the options ask for.
-    fn chosen(&self) -> Vec<PartitionName> {
+    fn chosen(&self) -> Vec<Key> {
         let named = &self.args.partitions;
         let all = self
             .topics
@@ -105,14 +105,14 @@ impl ConsumeSession<'_> {
     fn find(
         &mut self,
         position: Position,
-        partitions: &[PartitionName],
+        partitions: &[Key],
         committed_only: bool,
     ) -> Result<Offsets> {
         self.retry_timeout
             .retry(|| position.find_all(&mut self.cluster, partitions, committed_only))
     }
 
-    fn name(&self, (topic, number): &PartitionName) -> String {
+    fn name(&self, (topic, number): &Key) -> String {
         self.topics.name(topic, *number)
     }
 
@@ -142,11 +142,7 @@ impl ConsumeSession<'_> {
 
     /// Moves each partition's stop offset back to the start of its first open transaction. The user
     /// is warned, since the later records of other producers are then missing too.
-    fn stop_at_open_transactions(
-        &mut self,
-        stop: Position,
-        partitions: &[PartitionName],
-    ) -> Result<()> {
+    fn stop_at_open_transactions(&mut self, stop: Position, partitions: &[Key]) -> Result<()> {
         let stable = self.find(stop, partitions, true)?;
         if let Some((partition, at)) = stable.iter().find(|(key, at)| **at < self.stops[*key]) {
             let partition = self.name(partition);
@@ -194,7 +190,7 @@ impl ConsumeSession<'_> {
         }
     }
 
-    fn is_done(&self, cursors: &BTreeMap<PartitionName, PartitionCursor>) -> bool {
+    fn is_done(&self, cursors: &BTreeMap<Key, PartitionCursor>) -> bool {
         let may_get_more = cursors.len() < self.stops.len()
             && self.member.as_ref().is_some_and(GroupConsumer::is_new);
         self.args.stop().is_some()
@@ -252,7 +248,7 @@ impl ConsumeSession<'_> {
         self.replaced
             .extend(self.topics.ids().into_iter().filter(is_replaced).map(|(name, _)| name));
         // A topic that matched a pattern of `--regex` earlier may have been deleted since.
-        let stays = |(topic, _): &PartitionName| {
+        let stays = |(topic, _): &Key| {
             self.topics.found.contains_key(topic) && !self.replaced.contains(topic)
         };
         self.progress.cursors().retain(|partition, _| stays(partition));
@@ -302,7 +298,7 @@ impl ConsumeSession<'_> {
     }
 
     /// Starts or wakes the reader for a partition, and returns its broker.
-    fn wake_reader(&mut self, (topic, number): &PartitionName) -> Result<i32> {
+    fn wake_reader(&mut self, (topic, number): &Key) -> Result<i32> {
         let broker = self.topics.found[topic].of(*number)?;
         match self.readers.entry(broker) {
             Entry::Occupied(reader) => reader.get().unpark(),
@@ -337,12 +333,11 @@ impl ConsumeSession<'_> {
 
     /// Moves partitions whose offsets are out of range to their first records. That happens when
     /// records were deleted, or when a topic without an id was created again.
-    fn move_inside(&mut self, partitions: &[PartitionName]) -> Result<()> {
+    fn move_inside(&mut self, partitions: &[Key]) -> Result<()> {
         // The topic may have been created again: some brokers report topic ids, but serve fetches
         // by name.
         self.retry_timeout.clone().retry(|| self.refresh())?;
-        let next_of =
-            |(key, cursor): (&PartitionName, &PartitionCursor)| (key.clone(), cursor.next);
+        let next_of = |(key, cursor): (&Key, &PartitionCursor)| (key.clone(), cursor.next);
         let offsets: Offsets = self.progress.cursors().iter().map(next_of).collect();
         let firsts = self.find(Position::BEGINNING, partitions, false)?;
         let ends = self.find(Position::END, partitions, false)?;

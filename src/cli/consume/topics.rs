@@ -12,7 +12,7 @@ use crate::patterns::whole_names;
 use crate::{complain, nearest};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
-use hutong_client::records::leaders::{PartitionLeaders, REFRESH, TopicIds};
+use hutong_client::records::leaders::{Leaders, REFRESH, TopicIds};
 use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(300);
 
 /// The wanted topics that exist, with their leaders.
 pub struct ConsumedTopics<'a> {
-    pub found: BTreeMap<TopicName, PartitionLeaders>,
+    pub found: BTreeMap<TopicName, Leaders>,
     names: &'a [String],
     patterns: Option<RegexSet>,
     asked: Instant,
@@ -73,7 +73,7 @@ impl<'a> ConsumedTopics<'a> {
                 None => !is_missing || self.found.contains_key(&name),
             };
             if is_wanted {
-                found.insert(name, PartitionLeaders::new(topic)?);
+                found.insert(name, Leaders::new(topic)?);
             }
         }
         self.found = found;

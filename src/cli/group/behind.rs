@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
-use hutong_client::cluster::{Cluster, PartitionName};
+use hutong_client::cluster::{Cluster, Key};
 use hutong_client::connection::check;
 use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
 use hutong_client::records::{FetchOptions, fetch, now_ms};
@@ -25,8 +25,8 @@ const ONE_BATCH: FetchOptions =
 
 /// A cache of the ages of records, so that each record is fetched only once.
 pub struct Ages {
-    leaders: BTreeMap<PartitionName, i32>,
-    known: BTreeMap<(PartitionName, i64), Duration>,
+    leaders: BTreeMap<Key, i32>,
+    known: BTreeMap<(Key, i64), Duration>,
     /// The topics that can't be read, for example because the user lacks the right.
     failed: BTreeSet<String>,
     until: Instant,
@@ -49,7 +49,7 @@ impl Ages {
     pub fn oldest<'a>(
         &mut self,
         cluster: &mut Cluster,
-        mut unread: impl Iterator<Item = (&'a PartitionName, i64, i64)>,
+        mut unread: impl Iterator<Item = (&'a Key, i64, i64)>,
     ) -> Option<Duration> {
         unread.try_fold(Duration::ZERO, |oldest, (key, first, end)| {
             let (topic, _) = key;
@@ -71,7 +71,7 @@ impl Ages {
     fn fetch_age(
         &self,
         cluster: &mut Cluster,
-        key: &PartitionName,
+        key: &Key,
         mut next: i64,
         end: i64,
     ) -> Result<Duration> {

@@ -51,7 +51,7 @@ pub struct GroupDescribeArgs {
 }
 
 /// A group and everything that is shown of it.
-pub struct GroupDescription {
+pub struct GroupView {
     coordinator: i32,
     group: ConsumerGroup,
     committed: Committed,
@@ -86,11 +86,11 @@ pub fn run(cluster: &mut Cluster, args: &GroupDescribeArgs) -> anyhow::Result<()
 }
 
 /// Asks for a group's members and offsets, and for the ends of its partitions.
-pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<GroupDescription> {
+pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<GroupView> {
     let coordinator = Subject::Group(id).coordinator(cluster)?;
     let group = group(cluster, id)?;
     if group.kind == SHARE {
-        return Ok(GroupDescription {
+        return Ok(GroupView {
             coordinator,
             group,
             committed: Committed::new(),
@@ -106,15 +106,7 @@ pub fn tell(cluster: &mut Cluster, id: &str) -> anyhow::Result<GroupDescription>
     let ends = offsets(cluster, &topics);
     let held_at = held_back(cluster, &topics, &ends);
     let holders = holders(cluster, held_at.keys());
-    Ok(GroupDescription {
-        coordinator,
-        group,
-        committed,
-        ends,
-        held_at,
-        holders,
-        queues: Queues::new(),
-    })
+    Ok(GroupView { coordinator, group, committed, ends, held_at, holders, queues: Queues::new() })
 }
 
 /// A partition that has a committed offset, or that a member reads.
@@ -141,7 +133,7 @@ impl PartitionRow<'_> {
     }
 }
 
-fn rows(told: &GroupDescription) -> Vec<PartitionRow<'_>> {
+fn rows(told: &GroupView) -> Vec<PartitionRow<'_>> {
     let owners = told.group.owners();
     // The partitions are taken from the group's description, `told`, and not from the local map
     // `owners`, since the returned rows borrow their topic names.
@@ -173,7 +165,7 @@ fn rows(told: &GroupDescription) -> Vec<PartitionRow<'_>> {
     rows.collect()
 }
 
-fn to_text(told: &GroupDescription) -> String {
+fn to_text(told: &GroupView) -> String {
     let group = &told.group;
     let rows = rows(told);
     // A sum that lacks a partition would look like progress.
@@ -239,7 +231,7 @@ fn open_transactions(rows: &[PartitionRow<'_>]) -> String {
 }
 
 /// A group as `--json` shows it.
-pub fn to_json(told: &GroupDescription) -> Value {
+pub fn to_json(told: &GroupView) -> Value {
     let group = &told.group;
     let members = group.members.iter().map(|member| {
         json!({
@@ -307,7 +299,7 @@ mod tests {
         };
         let ends = |latest| Ok(Ends { earliest: 5, latest, records_end: latest });
         let ends = (0..4).map(|number| ((topic("t"), number), ends(10 * i64::from(number) + 10)));
-        let mut told = GroupDescription {
+        let mut told = GroupView {
             coordinator: 0,
             group,
             committed: Committed::new(),

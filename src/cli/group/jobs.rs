@@ -91,7 +91,7 @@ impl Preview {
 }
 
 /// All that is shown of a queue.
-struct QueueDescription {
+struct QueueView {
     unfinished: Option<i64>,
     jobs: Jobs<Preview>,
     letters: Unsent<Preview>,
@@ -126,7 +126,7 @@ pub fn run(cluster: &mut Cluster, args: &JobsArgs) -> Result<()> {
     let letters = unsent(cluster, &page, &places, &topics, Preview::of)?;
     let settings = if places.has_settings { settings(cluster, group)? } else { None };
     let unfinished = sum(queues.values()).map(|state| state.lag);
-    let told = QueueDescription { unfinished, jobs, letters, settings };
+    let told = QueueView { unfinished, jobs, letters, settings };
     match args.json {
         true => print_json(&to_json(group, &told))?,
         false => print(&to_text(&printable(group), &told))?,
@@ -141,7 +141,7 @@ pub fn run(cluster: &mut Cluster, args: &JobsArgs) -> Result<()> {
 
 fn to_text(
     group: &str,
-    QueueDescription { unfinished, jobs, letters, settings: set }: &QueueDescription,
+    QueueView { unfinished, jobs, letters, settings: set }: &QueueView,
 ) -> String {
     let count = (!letters.hides_some).then_some(letters.count);
     let mut text = format!(
@@ -190,7 +190,7 @@ fn to_text(
 
 fn to_json(
     group: &str,
-    QueueDescription { unfinished, jobs, letters, settings: set }: &QueueDescription,
+    QueueView { unfinished, jobs, letters, settings: set }: &QueueView,
 ) -> Value {
     let listed = jobs.first.iter().map(|job| {
         json!({

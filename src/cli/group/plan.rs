@@ -38,7 +38,7 @@ struct SkippedLine {
 }
 
 /// A line of a file that sets an offset.
-struct OffsetRow {
+struct Row {
     number: usize,
     /// The line as messages show it.
     shown: String,
@@ -93,7 +93,7 @@ fn offsets_of(
     let mut found = Vec::new();
     let mut seen = BTreeSet::new();
     let mut others = BTreeSet::new();
-    for OffsetRow { number, shown, group: of, offset } in rows_of(text)? {
+    for Row { number, shown, group: of, offset } in rows_of(text)? {
         if let Some(other) = of.as_deref().filter(|of| *of != group) {
             if other.eq_ignore_ascii_case(group) {
                 let other = printable(other);
@@ -129,7 +129,7 @@ fn offsets_of(
 
 /// The lines of a text that set offsets. Lines above a heading are skipped, if they are too short
 /// for that: a title, or the `sep=;` of some spreadsheets.
-fn rows_of(text: &str) -> Result<Vec<OffsetRow>, String> {
+fn rows_of(text: &str) -> Result<Vec<Row>, String> {
     let lines = Vec::from_iter(text.lines());
     for (at, line) in lines.iter().enumerate() {
         let fields = fields_of(line);
@@ -165,7 +165,7 @@ fn rows_of(text: &str) -> Result<Vec<OffsetRow>, String> {
 }
 
 /// The rows below a heading, which is the first of `lines` and has the number `first`.
-fn rows_below(first: usize, lines: &[&str]) -> Result<Vec<OffsetRow>, String> {
+fn rows_below(first: usize, lines: &[&str]) -> Result<Vec<Row>, String> {
     let heading = fields_of(lines[0]);
     let separator = separator_of(lines[0]);
     let columns = Columns::named_in(&heading).map_err(|why| format!(", line {first}: {why}"))?;
@@ -250,7 +250,7 @@ impl Columns {
     }
 
     /// Reads a line's cells, or says which of them is wrong.
-    fn row(self, number: usize, shown: &str, cells: &[String]) -> Result<OffsetRow, String> {
+    fn row(self, number: usize, shown: &str, cells: &[String]) -> Result<Row, String> {
         let cell = |at: usize, name: &str| {
             cells.get(at).filter(|cell| !cell.is_empty()).ok_or(format!("has no {name}"))
         };
@@ -261,12 +261,7 @@ impl Columns {
         let partition = partition.filter(|number: &i32| *number >= 0).ok_or(no_number("partition"));
         let offset = cell(self.offset, "offset")?.parse().ok();
         let offset = offset.filter(|offset: &i64| *offset >= 0).ok_or(no_number("offset"));
-        Ok(OffsetRow {
-            number,
-            shown: shown.to_owned(),
-            group,
-            offset: ((name, partition?), offset?),
-        })
+        Ok(Row { number, shown: shown.to_owned(), group, offset: ((name, partition?), offset?) })
     }
 }
 

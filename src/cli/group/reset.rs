@@ -11,7 +11,7 @@ use super::plan::from_file;
 use super::target::PartitionsArg;
 use crate::output::{or_dash, plural, print, print_json, table};
 use crate::{complain, nearest};
-use hutong_client::cluster::{Cluster, PartitionName};
+use hutong_client::cluster::{Cluster, Key};
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::explained;
 use hutong_client::group::consumer_group::{find, group};
@@ -125,7 +125,7 @@ fn chosen(
     args: &ResetArgs,
     committed: &Committed,
     target: &ResetTarget,
-) -> anyhow::Result<BTreeSet<PartitionName>> {
+) -> anyhow::Result<BTreeSet<Key>> {
     if let ResetTarget::Each(offsets) = target {
         return Ok(offsets.keys().cloned().collect());
     }
@@ -165,11 +165,7 @@ fn chosen(
     Ok(chosen)
 }
 
-fn report_json(
-    args: &ResetArgs,
-    old: &Committed,
-    new: &BTreeMap<PartitionName, i64>,
-) -> anyhow::Result<()> {
+fn report_json(args: &ResetArgs, old: &Committed, new: &BTreeMap<Key, i64>) -> anyhow::Result<()> {
     let objects = new.iter().map(|(key, offset)| {
         let (topic, partition) = key;
         json!({
@@ -183,7 +179,7 @@ fn report_json(
 fn report(
     args: &ResetArgs,
     old: &Committed,
-    new: &BTreeMap<PartitionName, i64>,
+    new: &BTreeMap<Key, i64>,
     has_members: bool,
 ) -> anyhow::Result<()> {
     let rows = new.iter().map(|(key, offset)| {

@@ -6,7 +6,7 @@ use super::fields::{list, words};
 use super::inspect::topic_partition;
 use super::transactions::{markers_to_json, markers_to_text, records_to_json, records_to_text};
 use crate::output::{human_bytes, table};
-use hutong_core::coordinator::GroupRecord;
+use hutong_core::coordinator::Record;
 use hutong_core::journal::format::{Entry, Run, RunKind};
 use hutong_core::metadata::{Catalog, Command, MoveChange};
 use hutong_core::queues;
@@ -83,7 +83,7 @@ fn members_to_json(mut data: &[u8]) -> Value {
 }
 
 fn coordinator_records(data: &[u8]) -> Vec<Value> {
-    let told = GroupRecord::decode_all(data).map(|record| match record {
+    let told = Record::decode_all(data).map(|record| match record {
         Ok(record) => json!({ "group": record.group(), "record": record.name() }),
         Err(error) => json!({ "unreadable": error.to_string() }),
     });

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::fields::{list, words};
 use super::inspect::full_name;
 use hutong_core::metadata::Catalog;
-use hutong_core::transactions::{Phase, TransactionPart, TransactionRecord};
+use hutong_core::transactions::{Part, Phase, TransactionRecord};
 use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::record_batch::batches;
 
@@ -28,8 +28,8 @@ fn record_to_json(record: &TransactionRecord, catalog: &Catalog) -> Value {
         }),
         TransactionRecord::Added { id, parts } => {
             let names = parts.iter().map(|part| match part {
-                TransactionPart::Partition(key) => full_name(catalog, catalog.present_key(*key)),
-                TransactionPart::Offsets(group) => format!("offsets in Raft group {group}"),
+                Part::Partition(key) => full_name(catalog, catalog.present_key(*key)),
+                Part::Offsets(group) => format!("offsets in Raft group {group}"),
             });
             json!({ "transactional_id": **id, "record": "adds", "parts": names.collect::<Value>() })
         }

@@ -17,7 +17,7 @@ use super::walk::{BadPlace, walk};
 use super::watched::Watched;
 use crate::output::{human_bytes, human_count, print_as};
 use hutong_client::login::LoginArgs;
-use hutong_core::coordinator::GroupRecord;
+use hutong_core::coordinator::Record;
 use hutong_core::journal::format::{Entry, Run, RunKind};
 use hutong_core::journal::recovery::TornTail;
 use hutong_core::journal::source::GroupFiles;
@@ -296,7 +296,7 @@ impl CheckedGroup {
                 RunKind::Members => Members::decode(&mut entry.data(data))
                     .map(drop)
                     .map_err(|error| error.to_string()),
-                RunKind::Coordinator => GroupRecord::decode_all(entry.data(data))
+                RunKind::Coordinator => Record::decode_all(entry.data(data))
                     .try_for_each(|record| record.map(drop))
                     .map_err(|error| format!("a record that can't be read: {error}")),
             };

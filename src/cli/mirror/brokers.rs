@@ -4,7 +4,7 @@
 use anyhow::{Context, Result};
 
 use hutong_client::cluster::Cluster;
-use hutong_client::mirror::survey::ClusterPair;
+use hutong_client::mirror::survey::Pair;
 use hutong_client::settings::{Described, Of, describe, is_set, value_of};
 
 const DIFFERENCE: &str = "log.message.timestamp.difference.max.ms";
@@ -38,7 +38,7 @@ struct SourceValue<'a> {
 
 /// Returns a message for each setting of the source's brokers that clients would miss at the
 /// target.
-pub fn of_brokers(pair: &mut ClusterPair) -> Result<Vec<String>> {
+pub fn of_brokers(pair: &mut Pair) -> Result<Vec<String>> {
     let of = |cluster: &mut Cluster| -> Result<Vec<Described>> {
         let id = cluster.controller_id()?.to_string();
         let (_, settings) =

@@ -18,7 +18,7 @@ use hutong_client::mirror::access::{CopyResult, copy_acls};
 use hutong_client::mirror::grants::Reach;
 use hutong_client::mirror::guard::{self, WouldOpen};
 use hutong_client::mirror::quotas::copy_quotas;
-use hutong_client::mirror::survey::{ClusterPair, CopyState, DELETED, SurveyedTopic};
+use hutong_client::mirror::survey::{DELETED, Pair, State, Topic};
 use hutong_client::mirror::{groups, settings};
 use hutong_client::queue::describe::SHARE;
 use hutong_client::topic::sizes::Sizes;
@@ -47,12 +47,12 @@ pub struct CheckArgs {
 
 /// Runs `hutong mirror check`: compares both clusters without changing them, and prints what a
 /// mirror would copy and what it can't.
-pub fn run(pair: &mut ClusterPair, args: &CheckArgs) -> Result<()> {
+pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
     let topics = pair.survey(&|topic| args.choice.takes(topic))?;
     let unmatched =
         args.choice.unmatched(topics.iter().map(|topic| topic.name.as_str())).join(", ");
     ensure!(unmatched.is_empty(), "the source has no topic {unmatched} that this user may see");
-    let new = Vec::from_iter(topics.iter().filter(|topic| topic.state == CopyState::New));
+    let new = Vec::from_iter(topics.iter().filter(|topic| topic.state == State::New));
     let tried = settings::follow(pair, &new, "", true)?;
     let rows = checked_rows(pair, &topics, &tried.failed);
     let sizes = sizes(&mut pair.source, &topics)?;
@@ -123,11 +123,11 @@ pub fn run(pair: &mut ClusterPair, args: &CheckArgs) -> Result<()> {
 /// Checks the partitions, and returns a table row for each topic. `refused` has the reasons why the
 /// target wouldn't create some of the topics, by topic name.
 fn checked_rows<'a>(
-    pair: &mut ClusterPair,
-    topics: &'a [SurveyedTopic],
+    pair: &mut Pair,
+    topics: &'a [Topic],
     refused: &BTreeMap<String, String>,
 ) -> Vec<TopicRow<'a>> {
-    let states = [CopyState::New, CopyState::Mirrored];
+    let states = [State::New, State::Mirrored];
     let parts =
         topics.iter().filter(|topic| states.contains(&topic.state)).flat_map(|topic| &topic.parts);
     let mut rows =
@@ -136,8 +136,8 @@ fn checked_rows<'a>(
     for TopicRow { topic, troubles, .. } in &mut rows {
         let name = topic.name.as_str();
         let why = match topic.state {
-            CopyState::Open | CopyState::Promoted => Some(taken),
-            CopyState::Deleted => Some(DELETED),
+            State::Open | State::Promoted => Some(taken),
+            State::Deleted => Some(DELETED),
             _ => refused.get(name).map(String::as_str),
         };
         troubles.extend(why.map(|why| format!("topic {name}: {why}")));
@@ -150,7 +150,7 @@ fn section(heading: &str, lines: &str) -> String {
     if lines.is_empty() { indented } else { format!("\n{heading}:\n{indented}") }
 }
 
-fn sizes(source: &mut Cluster, chosen: &[SurveyedTopic]) -> Result<BTreeMap<String, u64>> {
+fn sizes(source: &mut Cluster, chosen: &[Topic]) -> Result<BTreeMap<String, u64>> {
     let chosen = BTreeSet::from_iter(chosen.iter().map(|topic| &topic.name));
     let mut topics = source.metadata(None)?.topics;
     topics.retain(|topic| topic.name.as_ref().is_some_and(|name| chosen.contains(name)));
@@ -162,7 +162,7 @@ fn sizes(source: &mut Cluster, chosen: &[SurveyedTopic]) -> Result<BTreeMap<Stri
     Ok(known.map(|(name, size)| (name.to_string(), size.bytes)).collect())
 }
 
-fn of_groups(pair: &mut ClusterPair, topics: &[SurveyedTopic]) -> Result<CopyResult> {
+fn of_groups(pair: &mut Pair, topics: &[Topic]) -> Result<CopyResult> {
     let mut all =
         groups::read(&mut pair.source, &|_| true).context("consumer groups are left behind")?;
     let hidden = groups::hidden(&all);
@@ -182,7 +182,7 @@ fn of_groups(pair: &mut ClusterPair, topics: &[SurveyedTopic]) -> Result<CopyRes
     Ok(CopyResult { count: all.len(), left_behind: notes.chain(hidden).collect() })
 }
 
-fn of_users(pair: &mut ClusterPair) -> Result<Vec<String>> {
+fn of_users(pair: &mut Pair) -> Result<Vec<String>> {
     let failed = "passwords are left behind, and the source doesn't list its users";
     let here = users(&mut pair.target, None).unwrap_or_default();
     let lacking = users(&mut pair.source, None).context(failed)?.into_keys();

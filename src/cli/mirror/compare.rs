@@ -27,9 +27,7 @@ use hutong_client::mirror::prefix_check::{
 };
 use hutong_client::mirror::quotas::copy_quotas;
 use hutong_client::mirror::settings::{differing, follow};
-use hutong_client::mirror::survey::{
-    ClusterPair, CopyState, PartitionPair, SurveyedTopic, TopicTraits, mirrored,
-};
+use hutong_client::mirror::survey::{Pair, PartitionPair, State, Topic, TopicTraits, mirrored};
 use hutong_client::topic::offsets::{held_back, offsets};
 use hutong_protocol::security::acl::{Acl, ResourceKind};
 
@@ -56,7 +54,7 @@ pub struct CompareOptions<'a> {
 /// The result of comparing the source cluster with the target cluster.
 #[derive(Default)]
 pub struct ClusterComparison {
-    pub topics: Vec<SurveyedTopic>,
+    pub topics: Vec<Topic>,
     /// The result of the prefix check of each mirrored partition, in the order of `topics`.
     pub findings: Vec<Finding>,
     pub ends: AllEnds,
@@ -70,7 +68,7 @@ pub struct ClusterComparison {
 
 impl ClusterComparison {
     /// Asks both clusters, and changes nothing.
-    pub fn of(pair: &mut ClusterPair, asked: &CompareOptions<'_>) -> Result<ClusterComparison> {
+    pub fn of(pair: &mut Pair, asked: &CompareOptions<'_>) -> Result<ClusterComparison> {
         let scope = asked.scope;
         // The groups are read before the partitions' end offsets, so that no group's position lies
         // beyond the end of its partition.
@@ -78,7 +76,7 @@ impl ClusterComparison {
         let all = pair.survey(&|_| true)?;
         let (topics, others): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|topic| (asked.has)(topic.named()));
-        let copies = topics.iter().filter(|topic| topic.state == CopyState::Mirrored);
+        let copies = topics.iter().filter(|topic| topic.state == State::Mirrored);
         let notes = BTreeSet::from_iter(copies.map(|topic| topic.options.as_str()));
         let mirrors = Vec::from_iter(notes.into_iter().map(MirrorScope::of_note));
         let mut found = ClusterComparison { topics, ..ClusterComparison::default() };
@@ -124,12 +122,7 @@ impl ClusterComparison {
     }
 
     /// Compares the positions of the groups that at least one of the mirrors copies.
-    fn of_groups(
-        &mut self,
-        pair: &mut ClusterPair,
-        groups: Sides,
-        mirrors: &[MirrorScope],
-    ) -> Result<()> {
+    fn of_groups(&mut self, pair: &mut Pair, groups: Sides, mirrors: &[MirrorScope]) -> Result<()> {
         self.groups = groups;
         for side in [&mut self.groups.source, &mut self.groups.target] {
             side.retain(|id, _| mirrors.iter().any(|mirror| mirror.has_group(id)));
@@ -137,7 +130,7 @@ impl ClusterComparison {
         positions::compare(pair, &self.groups, &self.ends, &mut self.differences)
     }
 
-    fn of_copies(&mut self, pair: &mut ClusterPair, skips_lost: bool) -> Result<()> {
+    fn of_copies(&mut self, pair: &mut Pair, skips_lost: bool) -> Result<()> {
         let parts = mirrored(&self.topics);
         let found = &mut self.differences;
         for topic in &self.topics {
@@ -161,7 +154,7 @@ impl ClusterComparison {
         // them, the source's retention could undo a longer one that the operator has set at the
         // target.
         let copies =
-            Vec::from_iter(self.topics.iter().filter(|topic| topic.state == CopyState::Mirrored));
+            Vec::from_iter(self.topics.iter().filter(|topic| topic.state == State::Mirrored));
         for (name, text) in differing(pair, &copies)? {
             found.add(Waits, Some(name), text);
         }
@@ -173,7 +166,7 @@ impl ClusterComparison {
     /// target lacks, and those that are open to producers there.
     fn of_others(
         &mut self,
-        pair: &mut ClusterPair,
+        pair: &mut Pair,
         needs_copy: &dyn Fn(TopicTraits<'_>) -> bool,
     ) -> Result<()> {
         let found = &mut self.differences;
@@ -181,7 +174,7 @@ impl ClusterComparison {
         let needed = |state| {
             all.iter().filter(move |topic| topic.state == state && needs_copy(topic.named()))
         };
-        let new = Vec::from_iter(needed(CopyState::New));
+        let new = Vec::from_iter(needed(State::New));
         // A dry run of the topics' creation shows why the target would refuse them. If the dry run
         // fails, the messages only lack that reason.
         let refusals = follow(pair, &new, "", true).unwrap_or_default().failed;
@@ -190,7 +183,7 @@ impl ClusterComparison {
             let text = format!("topic {name} has no copy: {why}, or leave it out with --exclude");
             found.add(Waits, Some(name), text);
         }
-        let parts = Vec::from_iter(needed(CopyState::Open).flat_map(|topic| &topic.parts));
+        let parts = Vec::from_iter(needed(State::Open).flat_map(|topic| &topic.parts));
         let checks =
             parts.iter().zip(check_open_prefixes(pair, &parts, SampledRecord::FirstShared));
         let mut obstacles =
@@ -207,7 +200,7 @@ impl ClusterComparison {
                 )),
             }
         }
-        let parts = Vec::from_iter(needed(CopyState::Promoted).flat_map(|topic| &topic.parts));
+        let parts = Vec::from_iter(needed(State::Promoted).flat_map(|topic| &topic.parts));
         for (part, checked) in
             parts.iter().zip(check_open_prefixes(pair, &parts, SampledRecord::LastOfSource))
         {
@@ -220,8 +213,7 @@ impl ClusterComparison {
                 );
             }
         }
-        let left =
-            all.iter().filter(|topic| topic.state == CopyState::New).map(SurveyedTopic::named);
+        let left = all.iter().filter(|topic| topic.state == State::New).map(Topic::named);
         let left = left.filter(|topic| !needs_copy(*topic) && !topic.name.starts_with("__"));
         let left = Vec::from_iter(left.map(|topic| topic.name));
         if let Some(first) = left.first() {
@@ -236,8 +228,8 @@ impl ClusterComparison {
     /// skipped. No right is added that `scope`, or each of the `mirrors`, would leave out.
     fn of_acls(
         &mut self,
-        pair: &mut ClusterPair,
-        others: &[SurveyedTopic],
+        pair: &mut Pair,
+        others: &[Topic],
         scope: &MirrorScope,
         mirrors: &[&MirrorScope],
     ) -> Result<()> {
@@ -286,7 +278,7 @@ impl ClusterComparison {
 
     /// Copies the group positions, ACLs and quotas that the target still lacks, and removes the
     /// revoked ACLs. All records must have been copied before.
-    pub fn copy_pending(&mut self, pair: &mut ClusterPair) -> Result<()> {
+    pub fn copy_pending(&mut self, pair: &mut Pair) -> Result<()> {
         if !self.groups.source.is_empty() {
             positions::copy(pair, &self.groups, &self.ends, &mut self.differences)?;
         }
@@ -353,7 +345,7 @@ fn of_ends(
 /// Checks these partitions. A prefix check that fails for a temporary reason is repeated for up to
 /// [`PREFIX_CHECK_TIMEOUT`].
 pub fn check_prefixes_with_retries(
-    pair: &mut ClusterPair,
+    pair: &mut Pair,
     parts: &[&PartitionPair],
     skips_lost: bool,
 ) -> Vec<Finding> {

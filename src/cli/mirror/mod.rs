@@ -26,7 +26,7 @@ use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::PropertiesFile;
-use hutong_client::mirror::survey::{ClusterPair, check_target};
+use hutong_client::mirror::survey::{Pair, check_target};
 
 #[derive(Debug, Args)]
 #[command(
@@ -71,7 +71,7 @@ pub fn run(args: &MirrorArgs) -> Result<()> {
         let mut target = connect().context("can't connect to the target")?;
         check_target(&mut target).map(|()| target)
     };
-    let pair = || anyhow::Ok(ClusterPair::new(args.source()?, target()?));
+    let pair = || anyhow::Ok(Pair::new(args.source()?, target()?));
     match &args.command {
         MirrorCommand::Check(own) => check::run(&mut pair()?, own),
         MirrorCommand::Run(own) => run::run(&pair, own),
@@ -80,7 +80,7 @@ pub fn run(args: &MirrorArgs) -> Result<()> {
         MirrorCommand::Promote(own) if own.force => promote::force(target()?, args.source(), own),
         MirrorCommand::Promote(own) => {
             let source = args.source().context("only --force promotes without the source")?;
-            promote::run(&mut ClusterPair::new(source, target()?), own)
+            promote::run(&mut Pair::new(source, target()?), own)
         }
     }
 }

@@ -11,7 +11,7 @@ use super::wait::{Hopeless, WaitArgs, behind, check_topic, checked_ends};
 use crate::complain;
 use crate::output::{plural, print};
 use hutong_client::mirror::groups::{Groups, Sides};
-use hutong_client::mirror::survey::{ClusterPair, CopyState, mirrored};
+use hutong_client::mirror::survey::{Pair, State, mirrored};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -33,7 +33,7 @@ pub struct MoveGroupArgs {
 
 /// Runs `hutong mirror move-group`: waits until the groups have no members at the source and their
 /// records are copied, and then copies their offsets.
-pub fn run(pair: &mut ClusterPair, args: &MoveGroupArgs) -> Result<()> {
+pub fn run(pair: &mut Pair, args: &MoveGroupArgs) -> Result<()> {
     let is_named = |id: &str| args.groups.iter().any(|named| named == id);
     let (all, ends, found) = args.wait.until(|| {
         let sides = Sides::read(pair, &is_named)?;
@@ -70,11 +70,11 @@ pub fn run(pair: &mut ClusterPair, args: &MoveGroupArgs) -> Result<()> {
 
 /// Returns the start and end offsets of the mirrored partitions that these groups read. Fails while
 /// a partition isn't copied up to the offsets that the groups have reached.
-fn reached_ends(pair: &mut ClusterPair, all: &Groups) -> Result<AllEnds> {
+fn reached_ends(pair: &mut Pair, all: &Groups) -> Result<AllEnds> {
     let names = all.values().flat_map(|group| &group.topics);
     let names = BTreeSet::from_iter(names.map(|name| name.as_str()));
     let topics = pair.survey(&|topic| names.contains(topic.name))?;
-    let is_new = !topics.is_empty() && topics.iter().all(|topic| topic.state == CopyState::New);
+    let is_new = !topics.is_empty() && topics.iter().all(|topic| topic.state == State::New);
     ensure!(!is_new, "their topics have no copies: 'hutong mirror run' must be running");
     topics.iter().try_for_each(check_topic)?;
     let parts = mirrored(&topics);

@@ -10,19 +10,19 @@ use kafka_protocol::messages::TopicName;
 use super::differences::Differences;
 use super::differences::Effect::{Blocks, Note, Pending, Waits};
 use crate::output::plural;
-use hutong_client::cluster::PartitionName;
+use hutong_client::cluster::Key;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::expiry::{Queued, kept_from, waiting_for_queues};
 use hutong_client::mirror::groups::{self, Bounds, Compared, Sides, Wins};
 use hutong_client::mirror::relation::Relation;
-use hutong_client::mirror::survey::{ClusterPair, PairEnds};
+use hutong_client::mirror::survey::{Ends, Pair};
 use hutong_client::queue::describe::SHARE;
 
 const CHOOSE: &str = "delete the consumer group at the target to follow the source, or keep the \
                       target's place with 'promote --exclude-groups'";
 
 /// The start and end offsets, in both clusters, of each partition that is compared.
-pub type AllEnds = BTreeMap<PartitionName, PairEnds>;
+pub type AllEnds = BTreeMap<Key, Ends>;
 
 /// A partition in which a group will find unread records at the target.
 struct Unread<'a> {
@@ -34,7 +34,7 @@ struct Unread<'a> {
 }
 
 impl Unread<'_> {
-    fn key(&self) -> PartitionName {
+    fn key(&self) -> Key {
         (self.topic.clone(), self.partition)
     }
 }
@@ -47,7 +47,7 @@ pub fn bounds(ends: &AllEnds) -> Bounds {
 /// Compares the positions of all groups in the partitions of `ends`, and adds each difference to
 /// `found`.
 pub fn compare(
-    pair: &mut ClusterPair,
+    pair: &mut Pair,
     sides: &Sides,
     ends: &AllEnds,
     found: &mut Differences,
@@ -87,7 +87,7 @@ fn unread_in<'a>(group: &'a str, compared: Compared, ends: &AllEnds) -> Option<U
         Relation::Outdated => compared.source?.start,
         _ => compared.target?,
     };
-    let PairEnds { source_start, end, .. } = ends[&compared.key];
+    let Ends { source_start, end, .. } = ends[&compared.key];
     let next = start.max(source_start);
     let (topic, partition) = compared.key;
     (next < end).then_some(Unread { group, topic, partition, next })
@@ -96,7 +96,7 @@ fn unread_in<'a>(group: &'a str, compared: Compared, ends: &AllEnds) -> Option<U
 /// Adds a difference for each group and topic with unread records that the target has already
 /// deleted, or that its retention will delete after the promotion.
 fn add_unread_losses(
-    pair: &mut ClusterPair,
+    pair: &mut Pair,
     sides: &Sides,
     unread: &[Unread<'_>],
     ends: &AllEnds,
@@ -119,7 +119,7 @@ fn add_unread_losses(
     let waiting_at_target = waiting_for_queues(&mut pair.target, &with_jobs)?;
     for own in unread.chunk_by(|left, right| left.group == right.group && left.topic == right.topic)
     {
-        let unread_before = |first: &dyn Fn(&PartitionName) -> i64| {
+        let unread_before = |first: &dyn Fn(&Key) -> i64| {
             let counts =
                 own.iter().map(|unread| (first(&unread.key()) - unread.next).max(0) as usize);
             let count = counts.fold(0, usize::saturating_add);
@@ -192,12 +192,7 @@ fn in_topic(id: &str, all: &[Compared], found: &mut Differences) {
 
 /// Copies the settings and positions of the groups to the target. The records up to those positions
 /// must have been copied before.
-pub fn copy(
-    pair: &mut ClusterPair,
-    sides: &Sides,
-    ends: &AllEnds,
-    found: &mut Differences,
-) -> Result<()> {
+pub fn copy(pair: &mut Pair, sides: &Sides, ends: &AllEnds, found: &mut Differences) -> Result<()> {
     let bounds = bounds(ends);
     let mut notes = groups::copy_settings(pair, sides, &bounds, Wins::Source)?;
     for (id, is_whole) in sides.copy(&mut pair.target, &bounds, true)? {

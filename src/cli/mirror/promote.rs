@@ -19,11 +19,9 @@ use hutong_client::cluster::{Cluster, metadata_request};
 use hutong_client::group::coordinator::retry_while;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::prefix_check::check_prefixes;
-use hutong_client::mirror::survey::{
-    ClusterPair, CopyState, LetterTopics, SurveyedTopic, TopicTraits, mirrored,
-};
+use hutong_client::mirror::survey::{LetterTopics, Pair, State, Topic, TopicTraits, mirrored};
 use hutong_client::mirror::writer::trim;
-use hutong_client::records::leaders::PartitionLeaders;
+use hutong_client::records::leaders::Leaders;
 use hutong_client::settings::{Of, alter, own};
 use hutong_client::topic::metadata::name;
 use hutong_client::topic::offsets::{by_leader, offsets};
@@ -82,7 +80,7 @@ impl PromoteArgs {
     fn copies(
         &self,
         target: &mut Cluster,
-        surveyed: &[SurveyedTopic],
+        surveyed: &[Topic],
     ) -> Result<Vec<MetadataResponseTopic>> {
         let mut topics = target.metadata(None)?.topics;
         let choice = &self.scope.choice;
@@ -91,7 +89,7 @@ impl PromoteArgs {
         }
         let new = surveyed
             .iter()
-            .filter(|topic| topic.state == CopyState::New)
+            .filter(|topic| topic.state == State::New)
             .map(|topic| topic.name.to_string());
         let known = BTreeSet::from_iter(topics.iter().map(name).chain(new));
         let missing = if self.all {
@@ -123,7 +121,7 @@ impl PromoteArgs {
 
 /// Runs `hutong mirror promote`: waits until the target has caught up with the source, and then
 /// opens the topics to producers.
-pub fn run(pair: &mut ClusterPair, args: &PromoteArgs) -> Result<()> {
+pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
     let mut ends = BTreeMap::new();
     let found = args.wait.until(|| finish(pair, args, &mut ends));
     let ClusterComparison { topics, differences, .. } = found.context("nothing was promoted")?;
@@ -147,11 +145,7 @@ pub fn run(pair: &mut ClusterPair, args: &PromoteArgs) -> Result<()> {
 /// Makes one attempt to get the target ready for the promotion, by copying the last group
 /// positions, ACLs and quotas. Fails unless all records are copied and the source's end offsets are
 /// still those of the previous attempt, which `ends` remembers.
-fn finish(
-    pair: &mut ClusterPair,
-    args: &PromoteArgs,
-    ends: &mut AllEnds,
-) -> Result<ClusterComparison> {
+fn finish(pair: &mut Pair, args: &PromoteArgs, ends: &mut AllEnds) -> Result<ClusterComparison> {
     let scope = &args.scope;
     let has_names = !args.all || args.scope.choice.has_names();
     // The running mirror may have `--skip-lost`, so records that the source has lost are no error
@@ -189,7 +183,7 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
     let mut copies = args.copies(&mut target, &[])?;
     let mut lost = BTreeMap::new();
     if let Ok(source) = source {
-        let mut pair = ClusterPair::new(source, target);
+        let mut pair = Pair::new(source, target);
         // A source that accepts connections may still fail this request, which must not prevent a
         // forced promotion.
         if let Ok(topics) = pair.survey(&|topic| args.takes(topic)) {
@@ -244,7 +238,7 @@ fn note_on_schemas(target: &mut Cluster, names: &[String]) -> Result<Option<Stri
         [KEY_CHECK, VALUE_CHECK].iter().any(|check| own.get(*check).is_some_and(|how| how != "off"))
     });
     let Some((name, _)) = checked else { return Ok(None) };
-    Ok(PartitionLeaders::find(target, SCHEMAS_TOPIC, false)?.is_none().then(|| {
+    Ok(Leaders::find(target, SCHEMAS_TOPIC, false)?.is_none().then(|| {
         format!(
             "topic {name} checks its records, but this cluster has no schemas, so it refuses all: \
              mirror topic {SCHEMAS_TOPIC}, too"

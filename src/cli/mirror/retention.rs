@@ -7,11 +7,11 @@ use super::differences::Effect::Blocks;
 use super::positions::AllEnds;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::expiry::{Queued, holds_retention, kept_from, spares_restored};
-use hutong_client::mirror::survey::ClusterPair;
+use hutong_client::mirror::survey::Pair;
 
 /// Adds a difference for each topic whose retention is suspended at the source, by a hold or after
 /// a restore, and would delete records at the target.
-pub fn compare(pair: &mut ClusterPair, ends: &AllEnds, found: &mut Differences) -> Result<()> {
+pub fn compare(pair: &mut Pair, ends: &AllEnds, found: &mut Differences) -> Result<()> {
     let is_suspended = holds_retention(&mut pair.source)? || spares_restored(&mut pair.source);
     if !is_suspended || holds_retention(&mut pair.target)? {
         return Ok(());

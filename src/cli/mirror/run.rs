@@ -17,7 +17,7 @@ use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::mirror::guard;
 use hutong_client::mirror::run::{Mirror, Options};
 use hutong_client::mirror::settings::follow;
-use hutong_client::mirror::survey::{ClusterPair, CopyState};
+use hutong_client::mirror::survey::{Pair, State};
 use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::model::units::size;
 
@@ -67,7 +67,7 @@ pub fn rate(text: &str) -> Result<u64, String> {
 
 /// Runs `hutong mirror run`: copies until the process gets a signal, or until all topics are
 /// promoted.
-pub fn run(connect: &dyn Fn() -> Result<ClusterPair>, args: &RunArgs) -> Result<()> {
+pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
     let scope = args.scope.clone();
     let choice = args.scope.choice.clone();
     let mut pair = wait_for_both(connect, &scope)?;
@@ -119,10 +119,7 @@ pub fn run(connect: &dyn Fn() -> Result<ClusterPair>, args: &RunArgs) -> Result<
 /// Connects to both clusters, and retries for as long as one is unreachable. A wrong option or
 /// login ends the wait, and so does a malformed response, whose likely cause is a wrong port, or a
 /// target that would open closed topics.
-fn wait_for_both(
-    connect: &dyn Fn() -> Result<ClusterPair>,
-    scope: &MirrorScope,
-) -> Result<ClusterPair> {
+fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, scope: &MirrorScope) -> Result<Pair> {
     let choice = &scope.choice;
     let attempt = || {
         let mut pair = connect()?;
@@ -145,9 +142,9 @@ fn wait_for_both(
     Ok(pair)
 }
 
-fn copy_anew(pair: &mut ClusterPair, scope: &MirrorScope) -> Result<()> {
+fn copy_anew(pair: &mut Pair, scope: &MirrorScope) -> Result<()> {
     let topics = pair.survey(&|topic| scope.choice.takes(topic))?;
-    let deleted = Vec::from_iter(topics.iter().filter(|topic| topic.state == CopyState::Deleted));
+    let deleted = Vec::from_iter(topics.iter().filter(|topic| topic.state == State::Deleted));
     match follow(pair, &deleted, &scope.to_note(), false)?.failed.pop_first() {
         Some((name, why)) => bail!("topic {name}: {why}"),
         None => Ok(()),

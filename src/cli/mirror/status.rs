@@ -13,7 +13,7 @@ use super::differences::Difference;
 use crate::FoundBad;
 use crate::output::{human_age, human_count, or_dash, print_as, table};
 use hutong_client::mirror::prefix_check::{Finding, Obstacle};
-use hutong_client::mirror::survey::{ClusterPair, CopyState, SurveyedTopic};
+use hutong_client::mirror::survey::{Pair, State, Topic};
 use hutong_client::records::now_ms;
 use hutong_protocol::model::text::printable;
 
@@ -44,7 +44,7 @@ pub struct StatusArgs {
 /// A topic's row in the output of `hutong mirror status` or `check`, with the result of its prefix
 /// check.
 pub struct TopicRow<'a> {
-    pub topic: &'a SurveyedTopic,
+    pub topic: &'a Topic,
     state: &'static str,
     /// How many offsets are left to copy, or `None` unless that is known for all partitions.
     pub lag: Option<i64>,
@@ -56,12 +56,11 @@ pub struct TopicRow<'a> {
 /// Builds a row for each topic. `findings` has one prefix check's result for each partition of the
 /// topics whose state is among `states`, in the same order.
 pub fn rows<'a>(
-    topics: &'a [SurveyedTopic],
-    states: &[CopyState],
+    topics: &'a [Topic],
+    states: &[State],
     findings: Vec<Finding>,
 ) -> Vec<TopicRow<'a>> {
-    let count =
-        |topic: &SurveyedTopic| if states.contains(&topic.state) { topic.parts.len() } else { 0 };
+    let count = |topic: &Topic| if states.contains(&topic.state) { topic.parts.len() } else { 0 };
     let mut all = findings.into_iter();
     topics
         .iter()
@@ -70,14 +69,14 @@ pub fn rows<'a>(
 }
 
 impl<'a> TopicRow<'a> {
-    fn new(topic: &'a SurveyedTopic, findings: Vec<Finding>) -> TopicRow<'a> {
+    fn new(topic: &'a Topic, findings: Vec<Finding>) -> TopicRow<'a> {
         let mut troubles = Vec::new();
         let mut state = match topic.state {
-            CopyState::New => "not copied",
-            CopyState::Mirrored => "mirrored",
-            CopyState::Open | CopyState::Promoted => "open",
-            CopyState::Deleted => "deleted",
-            CopyState::Stopped(why) => {
+            State::New => "not copied",
+            State::Mirrored => "mirrored",
+            State::Open | State::Promoted => "open",
+            State::Deleted => "deleted",
+            State::Stopped(why) => {
                 troubles.push(format!("topic {}: {why}", topic.name.as_str()));
                 "stopped"
             }
@@ -134,7 +133,7 @@ fn hand_out<'a>(all: &'a [Difference], rows: &mut [TopicRow<'a>]) -> String {
     for difference in all {
         if let Some(row) = difference.topic.as_ref().and_then(|name| rows.get_mut(name.as_str())) {
             row.differences.push(difference);
-            if row.topic.state == CopyState::Open {
+            if row.topic.state == State::Open {
                 row.troubles.push(difference.text.clone());
             }
             if row.troubles.contains(&difference.text) {
@@ -154,7 +153,7 @@ fn hand_out<'a>(all: &'a [Difference], rows: &mut [TopicRow<'a>]) -> String {
 }
 
 /// Runs `hutong mirror status`: compares both clusters, and prints a row for each topic.
-pub fn run(pair: &mut ClusterPair, args: &StatusArgs) -> Result<()> {
+pub fn run(pair: &mut Pair, args: &StatusArgs) -> Result<()> {
     let scope = &args.scope;
     let has_names = args.scope.choice.has_names();
     let asked = CompareOptions {
@@ -167,7 +166,7 @@ pub fn run(pair: &mut ClusterPair, args: &StatusArgs) -> Result<()> {
         ClusterComparison::of(pair, &asked)?;
     ensure!(!topics.is_empty(), "the source has no such topic, and the target no copy of one");
     differences.all.sort();
-    let mut rows = rows(&topics, &[CopyState::Mirrored], findings);
+    let mut rows = rows(&topics, &[State::Mirrored], findings);
     let others = hand_out(&differences.all, &mut rows);
     let cells = rows.iter().map(|row| {
         let lag = or_dash(row.lag.map(|lag| human_count(lag as u64)));

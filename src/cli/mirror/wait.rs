@@ -7,9 +7,7 @@ use clap::Args;
 
 use crate::progress::ProgressLine;
 use hutong_client::mirror::prefix_check::{Obstacle, check_prefixes};
-use hutong_client::mirror::survey::{
-    ClusterPair, CopyState, PairEnds, PartitionPair, SurveyedTopic,
-};
+use hutong_client::mirror::survey::{Ends, Pair, PartitionPair, State, Topic};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units::seconds;
 
@@ -60,7 +58,7 @@ impl WaitArgs {
 
 /// Checks these partitions, and returns their start and end offsets. Fails if a copy isn't known to
 /// be a prefix of its source.
-pub fn checked_ends(pair: &mut ClusterPair, parts: &[&PartitionPair]) -> Result<Vec<PairEnds>> {
+pub fn checked_ends(pair: &mut Pair, parts: &[&PartitionPair]) -> Result<Vec<Ends>> {
     // The running mirror may have `--skip-lost`, so records that the source has lost are no error
     // in this check. A mirror without that option stops copying such a partition, which the caller
     // sees from the end offsets.
@@ -82,11 +80,11 @@ pub fn behind(part: &PartitionPair, end: i64, goal: i64) -> String {
 }
 
 /// Fails if the mirroring of a topic has stopped, or if the target's topic lacks partitions.
-pub fn check_topic(topic: &SurveyedTopic) -> Result<()> {
+pub fn check_topic(topic: &Topic) -> Result<()> {
     let name = topic.name.as_str();
     match topic.state {
-        CopyState::Stopped(why) => bail!(Hopeless(format!("topic {name}: {why}"))),
-        CopyState::Mirrored if topic.parts.len() < topic.partitions => {
+        State::Stopped(why) => bail!(Hopeless(format!("topic {name}: {why}"))),
+        State::Mirrored if topic.parts.len() < topic.partitions => {
             bail!("the copy of topic {name} lacks partitions: 'hutong mirror run' must be running")
         }
         _ => Ok(()),

@@ -4,14 +4,14 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use serde::de::IgnoredAny;
 
-use super::input::InputRecord;
+use super::input::Entry;
 use crate::registry::RegistryArgs;
 use crate::schema::names::{EncodedParts, SubjectArg, is_no_subject};
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_client::registry::{Registry, Subjects, Version, Which};
 use hutong_protocol::model::text::decode;
-use hutong_schema::wire::RecordPart;
+use hutong_schema::wire::Part;
 use hutong_schema::{Format, Schema};
 
 // This is no doc comment, because clap would show it instead of the command's own description.
@@ -38,7 +38,7 @@ pub struct EncodeArgs {
     registry: RegistryArgs,
 }
 
-/// The schemas of keys and values, in the order of `RecordPart::BOTH`. A part without one keeps its
+/// The schemas of keys and values, in the order of `Part::BOTH`. A part without one keeps its
 /// bytes.
 #[derive(Default)]
 pub struct Encoding([Option<Encoder>; 2]);
@@ -63,7 +63,7 @@ impl EncodeArgs {
         };
         let remote = self.registry.open(connect, Some(cluster))?;
         let subjects = Subjects::of(cluster, topic)?;
-        let [key, value] = RecordPart::BOTH.map(|part| {
+        let [key, value] = Part::BOTH.map(|part| {
             let encoder = self.encoder(remote.registry(), &subjects, parts, part);
             encoder.with_context(|| format!("can't encode the {}s", part.word()))
         });
@@ -75,11 +75,11 @@ impl EncodeArgs {
         registry: Registry<'_>,
         subjects: &Subjects,
         parts: EncodedParts,
-        part: RecordPart,
+        part: Part,
     ) -> Result<Option<Encoder>> {
         let (named, message) = match part {
-            RecordPart::Key => (&self.key_schema, &self.key_message),
-            RecordPart::Value => (&self.value_schema, &self.value_message),
+            Part::Key => (&self.key_schema, &self.key_message),
+            Part::Value => (&self.value_schema, &self.value_message),
         };
         let word = part.word();
         let is_chosen = named.is_some() || message.is_some();
@@ -120,8 +120,8 @@ impl Encoding {
 
     /// Replaces the JSON in a record's key and value. Null stays null. `is_raw` says that the
     /// fields are bytes of a file, and not yet decoded as text.
-    pub fn encode(&self, entry: &mut InputRecord, is_raw: bool) -> Result<()> {
-        let fields = RecordPart::BOTH.into_iter().zip([&mut entry.key, &mut entry.value]);
+    pub fn encode(&self, entry: &mut Entry, is_raw: bool) -> Result<()> {
+        let fields = Part::BOTH.into_iter().zip([&mut entry.key, &mut entry.value]);
         for ((part, field), encoder) in fields.zip(&self.0) {
             let (Some(bytes), Some(encoder)) = (field, encoder) else { continue };
             if is_raw {
@@ -136,7 +136,7 @@ impl Encoding {
 }
 
 impl Encoder {
-    fn encode(&self, part: RecordPart, json: &[u8]) -> Result<Vec<u8>> {
+    fn encode(&self, part: Part, json: &[u8]) -> Result<Vec<u8>> {
         let encoded = self.version.encode(&self.schema, json, self.message.as_deref());
         encoded.map_err(|mismatch| {
             let word = part.word();

@@ -18,7 +18,7 @@ use crate::progress::{ProgressLine, part_of};
 use hutong_client::json::objects::Objects;
 
 /// A record with its place in the input.
-pub type InputRecord = hutong_client::produce::OutgoingRecord<InputPlace>;
+pub type Entry = hutong_client::produce::OutgoingRecord<InputPlace>;
 
 /// Where in the input a record is.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,11 +49,7 @@ pub fn check_files(args: &ProduceArgs) -> Result<()> {
 }
 
 /// Hands out the records of all files, up to the first one that can't be read.
-pub fn read(
-    args: &ProduceArgs,
-    encoding: &Encoding,
-    mut each: impl FnMut(InputRecord),
-) -> Result<()> {
+pub fn read(args: &ProduceArgs, encoding: &Encoding, mut each: impl FnMut(Entry)) -> Result<()> {
     let sizes = args.files.iter().map(|path| {
         Some(path.metadata().ok().filter(|metadata| metadata.is_file() && !is_stdin(path))?.len())
     });
@@ -84,7 +80,7 @@ fn take_plain(
     path: &Path,
     pieces: &mut Pieces<'_>,
     first_line: &mut Vec<u8>,
-) -> Result<Option<InputRecord>> {
+) -> Result<Option<Entry>> {
     while let Some(piece) = pieces.take()? {
         match pieces.number {
             1 if cut(args) == InputSplit::Lines => first_line.clone_from(&piece),
@@ -167,7 +163,7 @@ fn is_skipped(args: &ProduceArgs, piece: &[u8]) -> bool {
 }
 
 /// Gives a record what the options say of all records, encodes it, and checks its size.
-fn complete(args: &ProduceArgs, encoding: &Encoding, entry: &mut InputRecord) -> Result<()> {
+fn complete(args: &ProduceArgs, encoding: &Encoding, entry: &mut Entry) -> Result<()> {
     entry.headers.extend_from_slice(&args.headers);
     encoding.encode(entry, cut(args) != InputSplit::Lines)?;
     entry.headers.extend(super::for_queues::headers(args));
@@ -182,7 +178,7 @@ fn complete(args: &ProduceArgs, encoding: &Encoding, entry: &mut InputRecord) ->
     Ok(())
 }
 
-fn plain_entry(args: &ProduceArgs, mut value: Vec<u8>) -> Result<InputRecord> {
+fn plain_entry(args: &ProduceArgs, mut value: Vec<u8>) -> Result<Entry> {
     let mut key = args.key.clone().map(String::into_bytes);
     if let Some(separator) = args.key_separator.as_ref().map(|separator| &separator.0) {
         let at = value.windows(separator.len()).position(|window| window == separator);
@@ -194,5 +190,5 @@ fn plain_entry(args: &ProduceArgs, mut value: Vec<u8>) -> Result<InputRecord> {
         value.drain(..at + separator.len());
     }
     let value = Some(value).filter(|value| !(args.tombstones && value.is_empty()));
-    Ok(InputRecord { key, value, ..InputRecord::default() })
+    Ok(Entry { key, value, ..Entry::default() })
 }

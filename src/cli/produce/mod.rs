@@ -35,7 +35,7 @@ use super::{complain, nearest};
 use encode::EncodeArgs;
 use hutong_client::cluster::ConnectArgs;
 use hutong_client::produce::{SendOptions, Sender};
-use hutong_client::records::leaders::PartitionLeaders;
+use hutong_client::records::leaders::Leaders;
 use hutong_protocol::kafka::record_batch::NewHeader;
 use hutong_protocol::model::units::duration;
 use queue::InputQueue;
@@ -141,7 +141,7 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     let mut cluster = args.connect.connect()?;
     let encoding = args.encode.prepare(topic, &args.connect, &mut cluster)?;
     for_queues::check_priority(&args, &mut cluster).with_context(failed)?;
-    let is_new = matches!(PartitionLeaders::find(&mut cluster, topic, false), Ok(None));
+    let is_new = matches!(Leaders::find(&mut cluster, topic, false), Ok(None));
     let question = is_new.then(|| nearest::topic(&mut cluster, std::slice::from_ref(topic)));
     if let Some(question) = question.filter(|question| !question.is_empty()) {
         complain(&format!("topic {topic} doesn't exist yet{question}"));

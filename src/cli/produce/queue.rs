@@ -4,7 +4,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Result;
 
-use super::input::InputRecord;
+use super::input::Entry;
 use crate::limits::CONSOLE_QUEUE_BYTES_MAX;
 
 /// Records that are read and not yet sent. Unlike a channel, it is bounded by their bytes.
@@ -16,16 +16,16 @@ pub struct InputQueue {
 
 #[derive(Default)]
 struct InputQueueState {
-    entries: Vec<InputRecord>,
+    entries: Vec<Entry>,
     bytes: usize,
     end: Option<Result<()>>,
 }
 
 impl InputQueue {
     /// Adds a record, after waiting for room.
-    pub fn push(&self, entry: InputRecord) {
+    pub fn push(&self, entry: Entry) {
         let mut state = self.when(|state| state.bytes < CONSOLE_QUEUE_BYTES_MAX);
-        state.bytes += size_of::<InputRecord>() + entry.bytes();
+        state.bytes += size_of::<Entry>() + entry.bytes();
         state.entries.push(entry);
         if state.entries.len() == 1 {
             self.changed.notify_all();
@@ -39,7 +39,7 @@ impl InputQueue {
     }
 
     /// Waits for records and takes them all. `None` or the input's error follows the last one.
-    pub fn take(&self) -> Result<Option<Vec<InputRecord>>> {
+    pub fn take(&self) -> Result<Option<Vec<Entry>>> {
         let mut state = self.when(|state| !state.entries.is_empty() || state.end.is_some());
         if state.entries.is_empty() {
             return state.end.replace(Ok(())).transpose().map(|_| None);

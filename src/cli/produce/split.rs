@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use anyhow::{Result, ensure};
 
-use super::input::InputRecord;
+use super::input::Entry;
 use super::utf16;
 use crate::output::human_bytes;
 use hutong_client::json;
@@ -69,21 +69,12 @@ impl<'a> Pieces<'a> {
     }
 
     /// The record of the next JSON object, for an input of such objects. They may stand in arrays.
-    pub fn take_object(&mut self) -> Result<Option<InputRecord>> {
+    pub fn take_object(&mut self) -> Result<Option<Entry>> {
         let entry = self.objects.take(&mut self.input, self.bytes_max);
         self.number = self.objects.line();
-        Ok(entry?.map(
-            |json::JsonRecord { key, value, headers, timestamp, partition, origin: () }| {
-                InputRecord {
-                    key,
-                    value,
-                    headers,
-                    timestamp,
-                    partition,
-                    origin: Default::default(),
-                }
-            },
-        ))
+        Ok(entry?.map(|json::Entry { key, value, headers, timestamp, partition, origin: () }| {
+            Entry { key, value, headers, timestamp, partition, origin: Default::default() }
+        }))
     }
 
     fn line(&mut self) -> Result<Vec<u8>> {

@@ -8,7 +8,7 @@ use clap::Args;
 use crate::output::print;
 use crate::{complain, confirm};
 use hutong_client::cluster::Cluster;
-use hutong_client::records::leaders::PartitionLeaders;
+use hutong_client::records::leaders::Leaders;
 use hutong_client::settings::{Of, alter, own, validate};
 use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::schemas::{REGISTRY_MARK, SCHEMAS_TOPIC};
@@ -40,7 +40,7 @@ pub fn run(cluster: &mut Cluster, args: &AdoptArgs) -> Result<()> {
     let topic = Of::Topic(SCHEMAS_TOPIC);
     let failed = || format!("can't adopt {SCHEMAS_TOPIC}");
     ensure!(
-        PartitionLeaders::find(cluster, SCHEMAS_TOPIC, false).with_context(failed)?.is_some(),
+        Leaders::find(cluster, SCHEMAS_TOPIC, false).with_context(failed)?.is_some(),
         "there is no topic {SCHEMAS_TOPIC} to adopt: the registry makes its own with the first \
          schema, and 'hutong mirror' copies that of another cluster"
     );

@@ -15,7 +15,7 @@ use super::names::{self, SubjectArg, is_no_subject};
 use crate::input_file;
 use crate::output::print_as;
 use crate::registry::Remote;
-use hutong_client::registry::{RegistryFailure, in_path};
+use hutong_client::registry::{Failure, in_path};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -45,7 +45,7 @@ pub struct CheckArgs {
 }
 
 #[derive(Deserialize)]
-struct CompatibilityVerdict {
+struct Verdict {
     is_compatible: bool,
     messages: Option<Vec<String>>,
 }
@@ -68,17 +68,14 @@ pub fn run(remote: &Remote, args: &CheckArgs) -> Result<()> {
     let (verdict, words) = if numbers.is_empty() {
         let invalid = || format!("{name} isn't valid");
         registry.parse(&document).with_context(invalid)?.validate().with_context(invalid)?;
-        (
-            CompatibilityVerdict { is_compatible: true, messages: None },
-            format!("is valid, and {named} is new"),
-        )
+        (Verdict { is_compatible: true, messages: None }, format!("is valid, and {named} is new"))
     } else {
         let verdict = ask(remote, subject, &numbers, &document.to_json())
             .with_context(|| format!("can't check {name} against {named}"))?;
         let verb = if verdict.is_compatible { "is" } else { "isn't" };
         (verdict, format!("{verb} compatible with {named}"))
     };
-    let CompatibilityVerdict { is_compatible, messages } = verdict;
+    let Verdict { is_compatible, messages } = verdict;
     let reasons = messages.unwrap_or_default();
     let printed = print_as(
         args.json,
@@ -93,22 +90,13 @@ pub fn run(remote: &Remote, args: &CheckArgs) -> Result<()> {
 
 /// Asks the registry about all versions that the subject's level names. One that can only compare
 /// with a single version is asked about each.
-fn ask(
-    remote: &Remote,
-    subject: &str,
-    numbers: &[i32],
-    body: &Value,
-) -> Result<CompatibilityVerdict, RegistryFailure> {
+fn ask(remote: &Remote, subject: &str, numbers: &[i32], body: &Value) -> Result<Verdict, Failure> {
     let against = |version: &str| {
         let path = format!("/compatibility/subjects/{}/versions{version}", in_path(subject));
-        remote.send::<CompatibilityVerdict>(
-            Method::POST,
-            &format!("{path}?verbose=true"),
-            Some(body),
-        )
+        remote.send::<Verdict>(Method::POST, &format!("{path}?verbose=true"), Some(body))
     };
     match against("") {
-        Err(RegistryFailure::Refused { status: 404 | 405, .. }) => {}
+        Err(Failure::Refused { status: 404 | 405, .. }) => {}
         verdict => return verdict,
     }
     let level = remote.registry().compatibility(Some(subject))?.level;
@@ -119,5 +107,5 @@ fn ask(
             return Ok(verdict);
         }
     }
-    Ok(CompatibilityVerdict { is_compatible: true, messages: None })
+    Ok(Verdict { is_compatible: true, messages: None })
 }

@@ -6,10 +6,10 @@ use std::str::FromStr;
 use anyhow::{Error, Result, anyhow};
 use clap::ValueEnum;
 
-use hutong_client::registry::{Registry, RegistryFailure, Version, Which};
+use hutong_client::registry::{Failure, Registry, Version, Which};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::words::nearest;
-use hutong_schema::wire::RecordPart;
+use hutong_schema::wire::Part;
 
 /// The registry's error code for a subject that it lacks.
 const NO_SUBJECT: i64 = 40401;
@@ -23,16 +23,13 @@ pub enum EncodedParts {
 }
 
 impl EncodedParts {
-    pub fn has(self, part: RecordPart) -> bool {
-        !matches!(
-            (self, part),
-            (EncodedParts::Key, RecordPart::Value) | (EncodedParts::Value, RecordPart::Key)
-        )
+    pub fn has(self, part: Part) -> bool {
+        !matches!((self, part), (EncodedParts::Key, Part::Value) | (EncodedParts::Value, Part::Key))
     }
 
     /// Whether this part may have no schema. Most topics have plain text in their keys.
-    pub fn is_optional(self, part: RecordPart) -> bool {
-        (self, part) == (EncodedParts::Both, RecordPart::Key)
+    pub fn is_optional(self, part: Part) -> bool {
+        (self, part) == (EncodedParts::Both, Part::Key)
     }
 }
 
@@ -86,7 +83,7 @@ impl SubjectArg {
     }
 
     /// The error of a request about this version. For a missing subject, it names a similar one.
-    pub fn explain(&self, registry: Registry<'_>, failure: RegistryFailure) -> Error {
+    pub fn explain(&self, registry: Registry<'_>, failure: Failure) -> Error {
         if !is_no_subject(&failure) {
             return Error::new(failure).context(format!("can't read {self}"));
         }
@@ -103,8 +100,8 @@ impl SubjectArg {
 
 /// Whether a request has failed because the registry lacks its subject. A wrong URL gives a 404,
 /// too, but not this code.
-pub fn is_no_subject(failure: &RegistryFailure) -> bool {
-    matches!(failure, RegistryFailure::Refused { code: NO_SUBJECT, .. })
+pub fn is_no_subject(failure: &Failure) -> bool {
+    matches!(failure, Failure::Refused { code: NO_SUBJECT, .. })
 }
 
 /// Parses the name of a subject. Some names would lead to another resource in a URL.

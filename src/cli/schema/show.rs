@@ -12,7 +12,7 @@ use crate::complain;
 use crate::escapes::put_harmless;
 use crate::output::{print, print_json};
 use hutong_client::registry::{Document, Reference, Registry, name_in_words};
-use hutong_schema::wire::SchemaName;
+use hutong_schema::wire::Name;
 
 #[derive(Debug, Args)]
 #[command(
@@ -30,15 +30,15 @@ pub struct ShowArgs {
     named: Option<SubjectArg>,
     /// Print the schema with this id or GUID
     #[arg(long, conflicts_with = "named", value_parser = id_or_guid)]
-    id: Option<SchemaName>,
+    id: Option<Name>,
     /// Print JSON, with the schema's text as the registry has it
     #[arg(long)]
     json: bool,
 }
 
-fn id_or_guid(text: &str) -> Result<SchemaName, &'static str> {
-    let guid = || Uuid::try_parse(text).ok().map(|guid| SchemaName::Guid(guid.into_bytes()));
-    text.parse().ok().map(SchemaName::Id).or_else(guid).ok_or("write a number, or a GUID")
+fn id_or_guid(text: &str) -> Result<Name, &'static str> {
+    let guid = || Uuid::try_parse(text).ok().map(|guid| Name::Guid(guid.into_bytes()));
+    text.parse().ok().map(Name::Id).or_else(guid).ok_or("write a number, or a GUID")
 }
 
 /// Prints a version of a subject, or the schema of an id.
@@ -57,8 +57,8 @@ pub fn run(registry: Registry<'_>, args: &ShowArgs) -> Result<()> {
             let title = format!("schema {}", name_in_words(name));
             let document = registry.by_name(name).with_context(|| format!("can't read {title}"))?;
             let facts = match name {
-                SchemaName::Id(id) => json!({ "id": id }),
-                SchemaName::Guid(_) => json!({ "guid": name_in_words(name) }),
+                Name::Id(id) => json!({ "id": id }),
+                Name::Guid(_) => json!({ "guid": name_in_words(name) }),
             };
             (document, title, facts)
         }

@@ -14,7 +14,7 @@ use crate::client::{ProducingClient, producers_to_json, producers_to_text};
 use crate::complain;
 use crate::output::{human_bytes, or_dash, plural, print, print_each, table};
 use crate::settings;
-use hutong_client::clients::{ClusterClients, Unlisted, clients};
+use hutong_client::clients::{Clients, Unlisted, clients};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{error_name, server_error};
 use hutong_client::group::list::{Filter, groups_of_all};
@@ -144,7 +144,7 @@ struct Producers<'a> {
 impl<'a> Producers<'a> {
     /// Sorts clients by the topics that they write to. It warns of missing ones, unless the cluster
     /// never lists any for this user.
-    fn of(found: &'a anyhow::Result<ClusterClients>) -> Producers<'a> {
+    fn of(found: &'a anyhow::Result<Clients>) -> Producers<'a> {
         let found = match found {
             Ok(found) => found,
             Err(why) => {

@@ -10,7 +10,7 @@ use kafka_protocol::messages::alter_partition_reassignments_request::Reassignabl
 use crate::moves::{MoveWatch, all_accepted};
 use crate::output::{plural, print};
 use hutong_client::cluster::{Cluster, topic};
-use hutong_client::records::leaders::{PartitionLeaders, TopicIds};
+use hutong_client::records::leaders::{Leaders, TopicIds};
 use hutong_client::topic::moves::{self, PartitionPlace};
 use hutong_protocol::kafka::move_fields::{ListedMove, Listing, MoveGoal};
 use hutong_protocol::limits::{MOVES_MAX, NODE_ID_MAX};
@@ -134,7 +134,7 @@ pub fn run(cluster: &mut Cluster, args: &MoveArgs) -> Result<()> {
 fn ask(cluster: &mut Cluster, args: &MoveArgs) -> Result<(BTreeSet<i32>, TopicIds)> {
     let name = &args.name;
     let named = &args.partitions;
-    let leaders = PartitionLeaders::find(cluster, name, false)?.context("it doesn't exist")?;
+    let leaders = Leaders::find(cluster, name, false)?.context("it doesn't exist")?;
     named.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
     let chosen = (0..leaders.count()).filter(|number| named.is_empty() || named.contains(number));
     let mut chosen = BTreeSet::from_iter(chosen);

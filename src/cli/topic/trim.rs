@@ -12,7 +12,7 @@ use crate::complain;
 use crate::output::{human_count, print_as, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::position::Position;
-use hutong_client::records::leaders::PartitionLeaders;
+use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_client::settings::value_of;
 use hutong_client::topic::change::trim;
@@ -88,7 +88,7 @@ struct TrimRow {
 fn plan_and_trim(cluster: &mut Cluster, args: &TrimArgs) -> Result<Trim> {
     let name = &args.name;
     let named = &args.partitions;
-    let leaders = PartitionLeaders::find(cluster, name, false)?.context("it doesn't exist")?;
+    let leaders = Leaders::find(cluster, name, false)?.context("it doesn't exist")?;
     named.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
     check_policy(cluster, args)?;
     let chosen = (0..leaders.count()).filter(|number| named.is_empty() || named.contains(number));
@@ -125,14 +125,13 @@ fn plan_and_trim(cluster: &mut Cluster, args: &TrimArgs) -> Result<Trim> {
 fn with_retries<T>(
     cluster: &mut Cluster,
     name: &str,
-    first: &PartitionLeaders,
+    first: &Leaders,
     mut attempt: impl FnMut(&mut Cluster) -> Result<T>,
 ) -> Result<T> {
     let limit = Duration::from_millis(cluster.timeout_ms() as u64);
     let retry_timeout = RetryTimeout::new(limit, Arc::default(), complain).set_by("--timeout");
     let done = retry_timeout.retry(|| {
-        let is_same =
-            PartitionLeaders::find(cluster, name, false)?.is_some_and(|now| now.id == first.id);
+        let is_same = Leaders::find(cluster, name, false)?.is_some_and(|now| now.id == first.id);
         is_same.then(|| attempt(cluster)).transpose()
     })?;
     done.context("it was deleted meanwhile")

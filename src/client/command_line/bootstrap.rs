@@ -31,7 +31,7 @@ const ADDRESSES: &str = "bootstrap";
 const FILE: &str = "command_config";
 
 /// An option, a variable or a file that names the brokers of a cluster.
-struct BootstrapSource {
+struct Source {
     name: String,
     /// The addresses, or why they can't be used.
     servers: Result<Vec<Endpoint>, String>,
@@ -83,30 +83,24 @@ fn properties_file(matches: &ArgMatches) -> Option<PropertiesFile> {
 }
 
 /// Lists the options, variables and files that name a cluster. The first one in the list is used.
-fn sources(
-    matches: &ArgMatches,
-    given: &[Endpoint],
-    file: Option<&PropertiesFile>,
-) -> Vec<BootstrapSource> {
+fn sources(matches: &ArgMatches, given: &[Endpoint], file: Option<&PropertiesFile>) -> Vec<Source> {
     let is_typed = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
     let option = is_typed(ADDRESSES)
-        .then(|| BootstrapSource { name: "--bootstrap".into(), servers: Ok(given.to_vec()) });
-    let variable =
-        std::env::var(VARIABLE).ok().filter(|text| !text.is_empty()).map(|text| BootstrapSource {
-            name: VARIABLE.into(),
-            servers: text.split(',').map(str::parse).collect(),
-        });
+        .then(|| Source { name: "--bootstrap".into(), servers: Ok(given.to_vec()) });
+    let variable = std::env::var(VARIABLE).ok().filter(|text| !text.is_empty()).map(|text| {
+        Source { name: VARIABLE.into(), servers: text.split(',').map(str::parse).collect() }
+    });
     let is_needed = option.is_none() && variable.is_none();
     let mut filed = file.and_then(|file| {
         let name = format!("bootstrap.servers in {}", file.path().display());
-        Some(BootstrapSource { name, servers: file.servers(is_needed).transpose()? })
+        Some(Source { name, servers: file.servers(is_needed).transpose()? })
     });
     [option, filed.take_if(|_| is_typed(FILE)), variable, filed].into_iter().flatten().collect()
 }
 
 /// Builds the warning about options, variables or files that name another cluster than the one that
 /// is used.
-fn disagreement(name: &str, servers: &[Endpoint], others: &[BootstrapSource]) -> Option<String> {
+fn disagreement(name: &str, servers: &[Endpoint], others: &[Source]) -> Option<String> {
     let named = |name: &str, servers: &[Endpoint]| format!("{name} ({})", listed(servers));
     let is_used = |server: &Endpoint| {
         servers

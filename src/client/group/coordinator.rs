@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
-use super::super::cluster::{Cluster, PartitionName, text, topic};
+use super::super::cluster::{Cluster, Key, text, topic};
 use crate::connection::check;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
@@ -180,12 +180,12 @@ impl Commit {
 /// All commits of a group.
 #[derive(Debug, Default)]
 pub struct Commits {
-    pub offsets: BTreeMap<PartitionName, Commit>,
+    pub offsets: BTreeMap<Key, Commit>,
     /// The partitions whose offsets an open transaction may still change.
-    pub unstable: Vec<PartitionName>,
+    pub unstable: Vec<Key>,
     /// The partitions among `offsets` that were added while the group read their topic, and in
     /// which nothing is committed yet. Their offset is that of their first record.
-    pub new: Vec<PartitionName>,
+    pub new: Vec<Key>,
 }
 
 /// Requests the commits of groups from the broker that coordinates them, without retries. Returns

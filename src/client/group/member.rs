@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::assignor::{ASSIGNORS, Counts, assign};
-use crate::cluster::{Cluster, PartitionName, text};
+use crate::cluster::{Cluster, Key, text};
 use crate::connection::{check, code_of};
 use crate::group::coordinator::{Subject, fetch_offsets, group_id};
 use crate::group::member_data::{JoinSubscription, assigned, assignment_bytes, subscription_bytes};
@@ -42,9 +42,9 @@ const HANDOVER: Duration = Duration::from_secs(7);
 const MANY_MEMBERS_FROM: i16 = 3;
 
 /// Partitions with their committed offsets.
-pub type Assigned = Vec<(PartitionName, Option<i64>)>;
+pub type Assigned = Vec<(Key, Option<i64>)>;
 /// An offset for each of some partitions.
-pub type Offsets = BTreeMap<PartitionName, i64>;
+pub type Offsets = BTreeMap<Key, i64>;
 
 /// The partition counts from which a group's leader has computed the assignment.
 struct SharedOut {
@@ -274,7 +274,7 @@ impl<'a> GroupConsumer<'a> {
         let synced = self.send_and_wait(cluster, request)?;
         check(synced.error_code, None)?;
         let is_wanted =
-            |(name, _): &PartitionName| self.subscribed.iter().any(|topic| topic == name.as_str());
+            |(name, _): &Key| self.subscribed.iter().any(|topic| topic == name.as_str());
         let own = assigned(&synced.assignment).into_iter().filter(is_wanted);
         let own = self.stable_offsets(cluster, own.collect())?;
         self.committed =
@@ -286,11 +286,7 @@ impl<'a> GroupConsumer<'a> {
 
     /// The group's offsets in these partitions. If a former member has left offsets in an open
     /// transaction, this waits for its end. Otherwise the group would get those records twice.
-    fn stable_offsets(
-        &mut self,
-        cluster: &mut Cluster,
-        own: BTreeSet<PartitionName>,
-    ) -> Result<Assigned> {
+    fn stable_offsets(&mut self, cluster: &mut Cluster, own: BTreeSet<Key>) -> Result<Assigned> {
         let group = self.group;
         let mut has_waited = false;
         loop {

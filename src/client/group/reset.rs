@@ -9,7 +9,7 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::{OffsetCommitRequest, TopicName};
 
 use super::coordinator::{Commit, Committed, Subject, committed, group_id};
-use crate::cluster::{Cluster, PartitionName, text};
+use crate::cluster::{Cluster, Key, text};
 use crate::connection::check;
 use crate::queue::describe::{alter_starts, queues, share_group, starts};
 use crate::rights;
@@ -53,7 +53,7 @@ impl<'a> Reset<'a> {
     pub fn plan(
         &self,
         cluster: &mut Cluster,
-        chosen: &BTreeSet<PartitionName>,
+        chosen: &BTreeSet<Key>,
         target: &ResetTarget,
     ) -> anyhow::Result<Committed> {
         let topics = cluster.metadata(Some(&topic_names(chosen.iter())))?.topics;
@@ -63,7 +63,7 @@ impl<'a> Reset<'a> {
         } else {
             [].into()
         };
-        let wanted = |key: &PartitionName| match (target, at.get(key)) {
+        let wanted = |key: &Key| match (target, at.get(key)) {
             (ResetTarget::Offset(offset), _) => Ok(*offset),
             (ResetTarget::Each(offsets), _) => {
                 offsets.get(key).copied().context("it has no new offset")
@@ -108,12 +108,12 @@ fn check_rights(cluster: &mut Cluster, new: &Committed) -> anyhow::Result<()> {
 }
 
 /// The topics of these partitions, each once and in order.
-pub fn topic_names<'a>(partitions: impl Iterator<Item = &'a PartitionName>) -> Vec<String> {
+pub fn topic_names<'a>(partitions: impl Iterator<Item = &'a Key>) -> Vec<String> {
     Vec::from_iter(partitions.map(|(topic, _)| topic.0.to_string()).collect::<BTreeSet<_>>())
 }
 
 /// The readable offset that is nearest to the wanted one.
-fn within(key: &PartitionName, wanted: i64, ends: &Offsets) -> anyhow::Result<i64> {
+fn within(key: &Key, wanted: i64, ends: &Offsets) -> anyhow::Result<i64> {
     match ends.get(key) {
         Some(Ok(ends)) => Ok(wanted.min(ends.latest).max(ends.earliest)),
         Some(Err(why)) => bail!("can't find the ends of {}: {why}", describe_partition(key)),
@@ -121,15 +121,11 @@ fn within(key: &PartitionName, wanted: i64, ends: &Offsets) -> anyhow::Result<i6
     }
 }
 
-fn describe_partition((topic, partition): &PartitionName) -> String {
+fn describe_partition((topic, partition): &Key) -> String {
     format!("partition {partition} of topic {}", printable(topic))
 }
 
-fn commit(
-    cluster: &mut Cluster,
-    group: &str,
-    new: &BTreeMap<PartitionName, i64>,
-) -> anyhow::Result<()> {
+fn commit(cluster: &mut Cluster, group: &str, new: &BTreeMap<Key, i64>) -> anyhow::Result<()> {
     commit_all(cluster, group, new.iter().map(|(key, offset)| (key, Commit::at(*offset))).collect())
 }
 
@@ -138,7 +134,7 @@ fn commit(
 pub(crate) fn commit_all(
     cluster: &mut Cluster,
     group: &str,
-    new: Vec<(&PartitionName, Commit)>,
+    new: Vec<(&Key, Commit)>,
 ) -> anyhow::Result<()> {
     let mut topics: BTreeMap<&TopicName, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
     let is_copy = new.iter().any(|(_, commit)| commit.copied.is_some());

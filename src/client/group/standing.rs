@@ -9,7 +9,7 @@ use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsReque
 
 use super::consumer_group::{CONSUMER, of_classic, of_modern};
 use super::coordinator::{commits_of, group_id};
-use crate::cluster::{Cluster, PartitionName, topic};
+use crate::cluster::{Cluster, Key, topic};
 use crate::queue::describe::{
     Queues, SHARE, letters_of, queues_of, queues_request, sum, with_letters,
 };
@@ -31,9 +31,9 @@ pub struct Standing {
     pub protocol_type: String,
     /// The committed offset of each partition. A partition without a commit is listed as `None` if
     /// it is assigned to a member.
-    pub places: BTreeMap<PartitionName, Option<i64>>,
+    pub places: BTreeMap<Key, Option<i64>>,
     /// The partitions that are assigned to the group's members.
-    pub assigned: BTreeSet<PartitionName>,
+    pub assigned: BTreeSet<Key>,
     /// The state of a share group in each partition. A share group has no committed offsets.
     pub queues: Queues,
     /// Where a share group's dead letters are, if the broker has told it.
@@ -68,10 +68,7 @@ impl Standing {
     }
 
     /// Returns each partition in which the group has lag, with its first unread offset and its end.
-    pub fn unread<'a>(
-        &'a self,
-        ends: &'a Offsets,
-    ) -> impl Iterator<Item = (&'a PartitionName, i64, i64)> {
+    pub fn unread<'a>(&'a self, ends: &'a Offsets) -> impl Iterator<Item = (&'a Key, i64, i64)> {
         self.places.iter().filter_map(|(key, committed)| {
             let ends = *ends.get(key)?.as_ref().ok()?;
             let first = first_unread(ends, *committed);
@@ -103,13 +100,10 @@ impl Standing {
 
 /// The partitions of one topic, or of all. The others aren't visited, since a group may read
 /// thousands of topics, and is asked about each.
-fn of_topic<'a, T>(
-    all: &'a BTreeMap<PartitionName, T>,
-    name: Option<&str>,
-) -> btree_map::Range<'a, PartitionName, T> {
+fn of_topic<'a, T>(all: &'a BTreeMap<Key, T>, name: Option<&str>) -> btree_map::Range<'a, Key, T> {
     match name.map(topic) {
         Some(name) => all.range((name.clone(), i32::MIN)..=(name, i32::MAX)),
-        None => all.range::<PartitionName, _>(..),
+        None => all.range::<Key, _>(..),
     }
 }
 

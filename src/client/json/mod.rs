@@ -12,4 +12,4 @@ pub mod print;
 mod strings;
 
 /// A record that an object describes.
-pub type JsonRecord = crate::produce::OutgoingRecord<()>;
+pub type Entry = crate::produce::OutgoingRecord<()>;

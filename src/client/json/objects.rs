@@ -7,7 +7,7 @@ use anyhow::{Result, bail, ensure};
 
 use super::parse::{self, CURE};
 use super::strings::Strings;
-use super::{JsonRecord, one_pass};
+use super::{Entry, one_pass};
 use hutong_protocol::model::units::human_bytes;
 
 /// A reader of JSON objects, with its place in the input.
@@ -58,11 +58,7 @@ impl Objects {
 
     /// Reads the record of the next JSON object. It returns at the object's last byte, without
     /// waiting for more input.
-    pub fn take(
-        &mut self,
-        input: &mut impl BufRead,
-        bytes_max: usize,
-    ) -> Result<Option<JsonRecord>> {
+    pub fn take(&mut self, input: &mut impl BufRead, bytes_max: usize) -> Result<Option<Entry>> {
         loop {
             let Some(&byte) = input.fill_buf()?.first() else {
                 ensure!(!self.is_in_array, "the array never ends: is the text cut off?");

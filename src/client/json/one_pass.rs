@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::strings::Strings;
-use super::{JsonRecord, parse};
+use super::{Entry, parse};
 use hutong_protocol::kafka::record_batch::NewHeader;
 use hutong_schema::json::without_spaces;
 
@@ -19,7 +19,7 @@ const DIGITS_MAX: usize = 18;
 
 /// A record, with the size of the object that describes it.
 pub struct ParsedRecord {
-    pub entry: JsonRecord,
+    pub entry: Entry,
     pub bytes: usize,
     pub line_feeds: u64,
 }
@@ -59,8 +59,8 @@ struct ObjectReader<'a> {
 
 impl<'a> ObjectReader<'a> {
     /// Reads an object that may have the `allowed` fields, and says which of them it has.
-    fn object(&mut self, allowed: FieldSet) -> Option<(JsonRecord, FieldSet)> {
-        let mut entry = JsonRecord::default();
+    fn object(&mut self, allowed: FieldSet) -> Option<(Entry, FieldSet)> {
+        let mut entry = Entry::default();
         let mut given = 0;
         self.each_item(*b"{}", |reader| {
             let field = reader.name()?;

@@ -9,7 +9,7 @@ use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::JsonRecord;
+use super::Entry;
 use crate::moment::calendar;
 use hutong_protocol::kafka::record_batch::NewHeader;
 use hutong_protocol::model::words::plain;
@@ -84,13 +84,13 @@ fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Raw<'de>>, D::E
 }
 
 /// The record that an object describes.
-pub fn entry(text: &[u8]) -> Result<JsonRecord> {
+pub fn entry(text: &[u8]) -> Result<Entry> {
     entry_to_encode(text, [false; 2])
 }
 
 /// Like [`entry`]. The two flags say whether the key and the value will be encoded with a schema.
 /// Such a field stays JSON, so a string keeps its quotes.
-pub fn entry_to_encode(text: &[u8], [encodes_key, encodes_value]: [bool; 2]) -> Result<JsonRecord> {
+pub fn entry_to_encode(text: &[u8], [encodes_key, encodes_value]: [bool; 2]) -> Result<Entry> {
     let text = str::from_utf8(text).ok().context("it isn't UTF-8: save the text as UTF-8")?;
     let object: Object<'_> = serde_json::from_str(text).map_err(unreadable)?;
     ensure!(
@@ -99,7 +99,7 @@ pub fn entry_to_encode(text: &[u8], [encodes_key, encodes_value]: [bool; 2]) -> 
     );
     let key = (object.key, object.key_base64, object.key_schema);
     let value = (object.value.flatten(), object.value_base64, object.value_schema);
-    Ok(JsonRecord {
+    Ok(Entry {
         key: field("key", key, encodes_key)?,
         value: field("value", value, encodes_value)?,
         headers: object.headers.map(|raw| headers(raw.get())).transpose()?.unwrap_or_default(),

@@ -7,11 +7,11 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::records::Record;
 use crate::registry::name_in_words;
-use hutong_schema::wire::{RecordPart, SchemaName};
+use hutong_schema::wire::{Name, Part};
 
 /// A key or a value that was decoded with a schema.
 pub struct DecodedField {
-    pub name: SchemaName,
+    pub name: Name,
     /// JSON in one line.
     pub json: Vec<u8>,
 }
@@ -39,7 +39,7 @@ pub fn put_decoded(
     out.push(b'{');
     put_field(out, is_terminal, "topic", Some(topic.as_bytes()))?;
     write!(out, r#","partition":{partition},"offset":{offset},"timestamp":{timestamp},"#)?;
-    for ((part, field), decoded) in RecordPart::BOTH.into_iter().zip([key, value]).zip(decoded) {
+    for ((part, field), decoded) in Part::BOTH.into_iter().zip([key, value]).zip(decoded) {
         match decoded {
             Some(decoded) => put_decoded_field(out, is_terminal, part.word(), decoded)?,
             None => put_field(out, is_terminal, part.word(), field)?,
@@ -73,10 +73,8 @@ fn put_decoded_field(
     DecodedField { name, json }: &DecodedField,
 ) -> io::Result<()> {
     match name {
-        SchemaName::Id(id) => write!(out, r#""{word}_schema":{id},"{word}":"#)?,
-        SchemaName::Guid(_) => {
-            write!(out, r#""{word}_schema":"{}","{word}":"#, name_in_words(*name))?
-        }
+        Name::Id(id) => write!(out, r#""{word}_schema":{id},"{word}":"#)?,
+        Name::Guid(_) => write!(out, r#""{word}_schema":"{}","{word}":"#, name_in_words(*name))?,
     }
     if is_terminal {
         put_harmless(out, &String::from_utf8_lossy(json))

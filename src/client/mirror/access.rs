@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::fingerprints::{Fingerprints, fingerprint_of};
 use super::grants::{Reach, Wide, narrowed, topics_of};
-use super::survey::{ClusterPair, SurveyedTopic, with_memory};
+use super::survey::{Pair, Topic, with_memory};
 use crate::access::{AclsOff, acls, add_acls, are_acls_on, remove_acls};
 use crate::cluster::Cluster;
 use hutong_protocol::security::acl::{Acl, Permission, ResourceKind};
@@ -96,7 +96,7 @@ struct Listings {
 
 impl Listings {
     /// Returns `None` if the source's ACLs are off, which says nothing about those that it had.
-    fn read(pair: &mut ClusterPair) -> Result<Option<Listings>> {
+    fn read(pair: &mut Pair) -> Result<Option<Listings>> {
         const FAILED: &str = "ACLs are left behind: at the source";
         if !pair.source.controller().and_then(are_acls_on).context(FAILED)? {
             return Ok(None);
@@ -122,8 +122,8 @@ impl Acls {
     /// Reads the ACLs of both clusters, and compares them. `topics` are those of the source, sorted
     /// by name. An ACL for which `is_wanted` is false is only added if it denies, and isn't named.
     pub fn compare(
-        pair: &mut ClusterPair,
-        topics: &[SurveyedTopic],
+        pair: &mut Pair,
+        topics: &[Topic],
         reach: Reach<'_>,
         is_wanted: &dyn Fn(&Acl) -> bool,
     ) -> Result<Acls> {
@@ -205,7 +205,7 @@ impl Acls {
         &mut self,
         source: &BTreeSet<Acl>,
         target: &BTreeSet<Acl>,
-        topics: &[SurveyedTopic],
+        topics: &[Topic],
         reach: Reach<'_>,
     ) -> BTreeSet<Acl> {
         let mut offered = source.clone();
@@ -229,7 +229,7 @@ impl Acls {
 
     /// Keeps the revoked ACLs that the clients of promoted topics may need, since their operator
     /// cleans up at the source. Nobody knows which groups and transactional ids those clients use.
-    fn spare_promoted(&mut self, pair: &mut ClusterPair) -> Result<()> {
+    fn spare_promoted(&mut self, pair: &mut Pair) -> Result<()> {
         if self.revoked.is_empty() {
             return Ok(());
         }
@@ -323,7 +323,7 @@ fn remove(target: &mut Cluster, all: &[Acl], due: &mut BTreeSet<u64>) -> Result<
 
 /// Whether an ACL applies to at least one topic, and only to topics that aren't mirrored because
 /// they were promoted or are open to producers at the target.
-fn is_left(acl: &Acl, topics: &[SurveyedTopic]) -> bool {
+fn is_left(acl: &Acl, topics: &[Topic]) -> bool {
     let mut own = topics_of(acl, topics).peekable();
     own.peek().is_some() && own.all(|topic| topic.state.is_left())
 }
@@ -331,8 +331,8 @@ fn is_left(acl: &Acl, topics: &[SurveyedTopic]) -> bool {
 /// Makes the target's ACLs follow the source's. It adds no right that only applies to topics that
 /// aren't mirrored any more. With `dry`, nothing is changed.
 pub fn copy_acls(
-    pair: &mut ClusterPair,
-    topics: &[SurveyedTopic],
+    pair: &mut Pair,
+    topics: &[Topic],
     reach: Reach<'_>,
     dry: bool,
 ) -> Result<CopyResult> {

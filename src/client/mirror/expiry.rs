@@ -7,7 +7,7 @@ use anyhow::Result;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 
 use super::groups::Bounds;
-use crate::cluster::{Cluster, PartitionName};
+use crate::cluster::{Cluster, Key};
 use crate::queue::holding::{RETENTION_QUEUES, age_waits, size_waits};
 use crate::records::now_ms;
 use crate::settings::{Described, Of, value_of, values};
@@ -18,7 +18,7 @@ use hutong_protocol::kafka::node_health::NodeHealth;
 const RETENTION_MS: &str = "retention.ms";
 
 /// The first offset of each partition that some queue hasn't finished.
-pub type Queued = BTreeMap<PartitionName, i64>;
+pub type Queued = BTreeMap<Key, i64>;
 
 /// Whether a cluster has `hutong.retention.hold` on. It is false if the user may not ask.
 pub fn holds_retention(cluster: &mut Cluster) -> Result<bool> {
@@ -53,7 +53,7 @@ pub fn kept_from(
     names: &[String],
     bounds: &Bounds,
     queued: &Queued,
-) -> Result<BTreeMap<PartitionName, i64>> {
+) -> Result<BTreeMap<Key, i64>> {
     let keys @ [policy, bytes, ms, _, delays @ ..] = [
         "cleanup.policy",
         "retention.bytes",
@@ -83,7 +83,7 @@ pub fn kept_from(
             limits.push((name, bytes));
         }
     }
-    let spared = |key @ (name, _): &PartitionName, waits: fn(&[Described]) -> bool, first: i64| {
+    let spared = |key @ (name, _): &Key, waits: fn(&[Described]) -> bool, first: i64| {
         let waits = settings.get(name.as_str()).is_some_and(|own| own.as_deref().is_ok_and(waits));
         queued.get(key).filter(|_| waits).map_or(first, |start| first.min(*start))
     };

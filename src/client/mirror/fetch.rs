@@ -12,7 +12,7 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 use uuid::Uuid;
 
 use super::survey::{Location, by_leader};
-use crate::cluster::{Cluster, PartitionName};
+use crate::cluster::{Cluster, Key};
 use crate::connection::{ClientError, Connection, check, explained};
 use crate::records::{FETCH_BY_NAME, Fetched, undelayed};
 
@@ -33,7 +33,7 @@ const PEEKS: [PeekSize; 3] = [
 /// A partition to fetch from, and the offset to fetch.
 #[derive(Clone, Copy)]
 pub(super) struct FetchPosition<'a> {
-    pub key: &'a PartitionName,
+    pub key: &'a Key,
     pub location: Location,
     pub offset: i64,
 }

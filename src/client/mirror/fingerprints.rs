@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use kafka_protocol::messages::{CreateAclsRequest, DescribeAclsRequest};
 use serde_json::{Value, json};
 
-use super::survey::ClusterPair;
+use super::survey::Pair;
 use crate::cluster::Cluster;
 use crate::connection::check;
 use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, fingerprint};
@@ -38,7 +38,7 @@ pub(super) fn fingerprint_of(fields: Value) -> u64 {
 impl Fingerprints {
     /// Reads the target's fingerprints for this source, either those for ACLs or those for quotas,
     /// as `kind` says.
-    pub(super) fn read(pair: &mut ClusterPair, kind: &str) -> Result<Fingerprints> {
+    pub(super) fn read(pair: &mut Pair, kind: &str) -> Result<Fingerprints> {
         let list =
             fingerprint_of(json!([kind, pair.source.metadata(Some(&[]))?.cluster_id.as_deref()]));
         Fingerprints::of_list(&mut pair.target, list)

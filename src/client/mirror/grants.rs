@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::survey::{SurveyedTopic, TopicTraits};
+use super::survey::{Topic, TopicTraits};
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
 
 /// The rights on the cluster that give no access to a topic. The others let a user create topics,
@@ -25,7 +25,7 @@ pub struct Reach<'a> {
 impl Reach<'_> {
     /// Whether the mirror may add this ACL as it is. It may add every denial. `topics` must be
     /// sorted by name.
-    pub(super) fn admits(&self, acl: &Acl, topics: &[SurveyedTopic]) -> bool {
+    pub(super) fn admits(&self, acl: &Acl, topics: &[Topic]) -> bool {
         if acl.permission == Permission::Deny || (self.has_prefix)("") {
             return true;
         }
@@ -34,9 +34,7 @@ impl Reach<'_> {
             (ResourceKind::Topic, _) => {
                 let future = TopicTraits { name: &acl.name, jobs: None };
                 acl.name != WILDCARD
-                    && (self.has)(
-                        topics_of(acl, topics).next().map_or(future, SurveyedTopic::named),
-                    )
+                    && (self.has)(topics_of(acl, topics).next().map_or(future, Topic::named))
             }
             (ResourceKind::Cluster, _) => WITHOUT_TOPICS.contains(&acl.operation),
             _ => true,
@@ -45,17 +43,14 @@ impl Reach<'_> {
 }
 
 /// Returns the topics that an ACL applies to. `topics` must be sorted by name.
-pub fn topics_of<'a>(
-    acl: &'a Acl,
-    topics: &'a [SurveyedTopic],
-) -> impl Iterator<Item = &'a SurveyedTopic> {
+pub fn topics_of<'a>(acl: &'a Acl, topics: &'a [Topic]) -> impl Iterator<Item = &'a Topic> {
     // The wildcard sorts before all names, and the names with a prefix follow it at once.
     let from = topics.partition_point(|topic| *topic.name.as_str() < *acl.name);
     topics[from..].iter().take_while(|topic| acl.is_on(ResourceKind::Topic, &topic.name))
 }
 
 /// Returns an ACL that does on one topic what `acl` does on many.
-pub(super) fn narrowed(acl: &Acl, topic: &SurveyedTopic) -> Acl {
+pub(super) fn narrowed(acl: &Acl, topic: &Topic) -> Acl {
     Acl { pattern: Pattern::Literal, name: topic.name.to_string(), ..acl.clone() }
 }
 

@@ -15,8 +15,8 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::queues;
 use super::relation::{Relation, judge};
-use super::survey::{ClusterPair, by_leader};
-use crate::cluster::{Cluster, PartitionName};
+use super::survey::{Pair, by_leader};
+use crate::cluster::{Cluster, Key};
 use crate::connection::{code_of, is_denial};
 use crate::group::coordinator::{Commit, Commits, commits_of};
 use crate::group::list::{Filter, groups_of_all};
@@ -38,23 +38,23 @@ pub struct Group {
     pub is_hidden: bool,
     /// The topics that the group reads.
     pub topics: BTreeSet<TopicName>,
-    pub positions: BTreeMap<PartitionName, StateSnapshot>,
+    pub positions: BTreeMap<Key, StateSnapshot>,
     /// The partitions in which the group's position isn't known, because a transaction is open or
     /// the leader doesn't answer.
-    pub unsettled: BTreeSet<PartitionName>,
-    metadata: BTreeMap<PartitionName, StrBytes>,
+    pub unsettled: BTreeSet<Key>,
+    metadata: BTreeMap<Key, StrBytes>,
     /// The added partitions among `positions` in which nothing is committed yet.
-    new: Vec<PartitionName>,
+    new: Vec<Key>,
     /// A share group's known lag in each partition, if the cluster only reports the start offsets
     /// of its queues, as Kafka does. `None` if the whole state is known.
-    pub lags: Option<BTreeMap<PartitionName, i64>>,
+    pub lags: Option<BTreeMap<Key, i64>>,
 }
 
 /// Groups by their ids.
 pub type Groups = BTreeMap<String, Group>;
 
 /// The partitions in which groups are compared or copied, each with its range of offsets.
-pub type Bounds = BTreeMap<PartitionName, Range<i64>>;
+pub type Bounds = BTreeMap<Key, Range<i64>>;
 
 /// The position that a group should get in one partition of the target.
 struct PositionToCopy {
@@ -95,7 +95,7 @@ impl Group {
 
     /// Returns the committed offset or the queue that the target should get for this group of the
     /// source in a partition.
-    fn to_copy(&self, key: &PartitionName, offsets: &Range<i64>) -> Option<PositionToCopy> {
+    fn to_copy(&self, key: &Key, offsets: &Range<i64>) -> Option<PositionToCopy> {
         let Some(position) = self.positions.get(key) else {
             // A share group reads a partition that was added to its topic from the start.
             let (topic, _) = key;
@@ -117,7 +117,7 @@ impl Group {
     }
 }
 
-fn of_topic(name: &TopicName) -> Range<PartitionName> {
+fn of_topic(name: &TopicName) -> Range<Key> {
     (name.clone(), 0)..(name.clone(), i32::MAX)
 }
 
@@ -186,7 +186,7 @@ pub struct Sides {
 /// The comparison of a group's positions at the source and at the target, in one partition.
 #[derive(Debug)]
 pub struct Compared {
-    pub key: PartitionName,
+    pub key: Key,
     pub relation: Relation,
     /// The group's position at the source, in the form in which the target can take it.
     pub source: Option<StateSnapshot>,
@@ -207,7 +207,7 @@ impl Compared {
 
 impl Sides {
     /// Reads the groups of both clusters for which `is_wanted` is true.
-    pub fn read(pair: &mut ClusterPair, is_wanted: &dyn Fn(&str) -> bool) -> Result<Sides> {
+    pub fn read(pair: &mut Pair, is_wanted: &dyn Fn(&str) -> bool) -> Result<Sides> {
         let failed = |side| format!("can't read the consumer groups of the {side}");
         let target = read_target(&mut pair.target, is_wanted).with_context(|| failed("target"))?;
         let source = read(&mut pair.source, is_wanted).with_context(|| failed("source"))?;
@@ -324,7 +324,7 @@ pub enum Wins {
 /// Copies the group-level settings of the groups that read these partitions, except for groups that
 /// are already in use at the target. Returns a message for each setting that can't be copied.
 pub fn copy_settings(
-    pair: &mut ClusterPair,
+    pair: &mut Pair,
     sides: &Sides,
     bounds: &Bounds,
     wins: Wins,

@@ -5,7 +5,7 @@
 
 use anyhow::{Context, Result, ensure};
 
-use super::survey::{ClusterPair, CopyState, SurveyedTopic};
+use super::survey::{Pair, State, Topic};
 use crate::access::are_acls_on;
 use crate::connection::Connection;
 
@@ -22,11 +22,9 @@ pub struct WouldOpen;
 ///
 /// # Errors
 /// [`WouldOpen`] if only the source has its ACLs on, and one of the topics is to be copied.
-pub fn check(pair: &mut ClusterPair, topics: &[SurveyedTopic]) -> Result<bool> {
+pub fn check(pair: &mut Pair, topics: &[Topic]) -> Result<bool> {
     let target = pair.target.controller().and_then(are_acls_on).context("can't ask the target")?;
-    if !target
-        && topics.iter().any(|topic| matches!(topic.state, CopyState::New | CopyState::Mirrored))
-    {
+    if !target && topics.iter().any(|topic| matches!(topic.state, State::New | State::Mirrored)) {
         let source = pair.source.controller().and_then(are_acls_on);
         ensure!(!source.context("can't ask the source")?, WouldOpen);
     }

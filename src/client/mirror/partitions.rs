@@ -14,9 +14,9 @@ use super::notes::Notes;
 use super::prefix_check::{Obstacle, Verified, check_prefixes};
 use super::reader::{self, Feed};
 use super::stream::{Flow, Load, PartitionStream};
-use super::survey::{ClusterPair, DatedEnd, PairEnds, PartitionPair};
+use super::survey::{DatedEnd, Ends, Pair, PartitionPair};
 use super::writer;
-use crate::cluster::{Cluster, Dialer, PartitionName};
+use crate::cluster::{Cluster, Dialer, Key};
 use crate::connection::Endpoint;
 
 /// The wait after a partition's first failure. It doubles with each further failure in a row.
@@ -71,7 +71,7 @@ pub(super) struct Slot {
 }
 
 pub(super) struct MirroredPartitions {
-    pub slots: BTreeMap<PartitionName, Slot>,
+    pub slots: BTreeMap<Key, Slot>,
     pub flow: Arc<Flow>,
     readers: Threads<Feed>,
     writers: Threads<Load>,
@@ -158,7 +158,7 @@ impl MirroredPartitions {
     /// passes.
     pub(super) fn start(
         &mut self,
-        pair: &mut ClusterPair,
+        pair: &mut Pair,
         parts: &[&PartitionPair],
         skips_lost: bool,
         notes: &mut Notes,
@@ -203,7 +203,7 @@ impl MirroredPartitions {
 
     fn begin(
         &mut self,
-        pair: &ClusterPair,
+        pair: &Pair,
         part: &PartitionPair,
         verified: &Verified,
     ) -> Result<Arc<PartitionStream>> {
@@ -268,12 +268,7 @@ impl Slot {
     /// `ends` must have been requested after the time `asked_ms`, and after reading `written`, the
     /// offset up to which the mirror has written. Returns `ends` if the last comparison of the copy
     /// with its source has passed.
-    pub(super) fn measure(
-        &mut self,
-        ends: PairEnds,
-        written: i64,
-        asked_ms: i64,
-    ) -> Option<PairEnds> {
+    pub(super) fn measure(&mut self, ends: Ends, written: i64, asked_ms: i64) -> Option<Ends> {
         self.lag = ends.lag();
         self.reached = self.reached.within(ends);
         if self.last_prefix_check != LastPrefixCheck::Passed {
@@ -313,7 +308,7 @@ mod tests {
         slot.last_prefix_check = LastPrefixCheck::Passed;
         let rounds = [(0, 10, 0), (10, 20, 1), (20, 20, 3), (20, 30, 3), (5, 30, 0), (30, 40, 4)];
         for ((end, source_end, fresh), now_ms) in rounds.into_iter().zip(1..) {
-            slot.measure(PairEnds { source_start: 0, start: 0, end, source_end }, 0, now_ms);
+            slot.measure(Ends { source_start: 0, start: 0, end, source_end }, 0, now_ms);
             assert_eq!(slot.reached.at_ms, fresh, "in round {now_ms}");
         }
     }

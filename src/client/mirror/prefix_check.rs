@@ -10,7 +10,7 @@ use std::ops::{ControlFlow, Range};
 
 use super::cursor::{CopyCursor, KEEP_COPY, damaged};
 use super::fetch::{FetchPosition, peek};
-use super::survey::{ClusterPair, PairEnds, PartitionPair};
+use super::survey::{Ends, Pair, PartitionPair};
 use crate::cluster::Cluster;
 use crate::records::{Fetched, FetchedBatch, Record, now_ms};
 use crate::settings::{Of, value_of, values};
@@ -32,7 +32,7 @@ pub enum Obstacle {
 /// A partition that has passed its prefix check, with the state from which copying goes on.
 #[derive(Debug)]
 pub struct Verified {
-    pub ends: PairEnds,
+    pub ends: Ends,
     /// The timestamp of the first batch that is left to copy, if that can be read.
     pub next_timestamp: Option<i64>,
     /// A message that names the offsets that the source has deleted before they were copied.
@@ -66,11 +66,7 @@ impl Fingerprint {
 /// Checks for each partition that the target's copy is a prefix of the source's log. With
 /// `skips_lost`, a partition passes even if the source has deleted or compacted records before they
 /// were copied.
-pub fn check_prefixes(
-    pair: &mut ClusterPair,
-    parts: &[&PartitionPair],
-    skips_lost: bool,
-) -> Vec<Finding> {
+pub fn check_prefixes(pair: &mut Pair, parts: &[&PartitionPair], skips_lost: bool) -> Vec<Finding> {
     let tombstones = tombstones(&mut pair.source, parts);
     let begun = parts.iter().zip(pair.ends(parts)).map(|(part, ends)| {
         let ends = ends.map_err(Obstacle::Waits)?;
@@ -104,7 +100,7 @@ pub enum SampledRecord {
 /// Checks whether partitions that are open to producers at the target hold all records of the
 /// source. It compares the end offsets, and one record of each partition.
 pub fn check_open_prefixes(
-    pair: &mut ClusterPair,
+    pair: &mut Pair,
     parts: &[&PartitionPair],
     sampled: SampledRecord,
 ) -> Vec<Result<(), Obstacle>> {
@@ -113,7 +109,7 @@ pub fn check_open_prefixes(
     let mut wanted = Vec::new();
     for (at, (part, ends)) in parts.iter().zip(&ends).enumerate() {
         all.push(ends.clone().map_err(Obstacle::Waits).and_then(|ends| {
-            let PairEnds { source_start, start, end, source_end } = ends;
+            let Ends { source_start, start, end, source_end } = ends;
             if end < source_end && source_start < source_end {
                 return Err(Obstacle::Stopped(format!("ends at offset {end} of {source_end}")));
             }
@@ -181,13 +177,8 @@ fn tombstones<'a>(
     names.into_iter().map(|name| (name, of(name))).collect()
 }
 
-fn begin(
-    part: &PartitionPair,
-    ends: PairEnds,
-    tombstone_ms: Option<i64>,
-    skips_lost: bool,
-) -> Finding {
-    let PairEnds { source_start, end, source_end, .. } = ends;
+fn begin(part: &PartitionPair, ends: Ends, tombstone_ms: Option<i64>, skips_lost: bool) -> Finding {
+    let Ends { source_start, end, source_end, .. } = ends;
     if source_end < end {
         return Err(Obstacle::Stopped(format!(
             "the source has gone back to offset {source_end}, and the copy ends at {end}: \
@@ -239,7 +230,7 @@ struct BackwardSearch {
 /// markers, so ever longer ranges before its end are read until one has a record.
 fn find_last_records(target: &mut Cluster, parts: &[&PartitionPair], all: &mut [Finding]) {
     let begun = all.iter().enumerate().filter_map(|(at, finding)| {
-        let PairEnds { start, end, .. } = finding.as_ref().ok()?.ends;
+        let Ends { start, end, .. } = finding.as_ref().ok()?.ends;
         (start < end).then_some((at, BackwardSearch { range: end - 1..end, next: end - 1 }))
     });
     let mut searches = BTreeMap::from_iter(begun);
@@ -253,7 +244,7 @@ fn find_last_records(target: &mut Cluster, parts: &[&PartitionPair], all: &mut [
             let Ok(verified) = &mut all[at] else { return };
             let range = open[&at].range.clone();
             let fetched = fetched.map_err(|why| Obstacle::Waits(format!("at the target, {why}")));
-            let PairEnds { start, end, .. } = verified.ends;
+            let Ends { start, end, .. } = verified.ends;
             let remember = |record| verified.last = Some(record);
             match fetched.and_then(|fetched| read_until(fetched, range.end, remember)) {
                 Ok(next) if next < range.end => {

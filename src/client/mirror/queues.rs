@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 
 use super::groups::Group;
 use super::survey::{by_leader, with_memory};
-use crate::cluster::{Cluster, PartitionName, topic};
+use crate::cluster::{Cluster, Key, topic};
 use crate::connection::{ClientError, check};
 use crate::group::coordinator::{Subject, group_id, retry_while};
 use crate::group::reset::topic_names;
@@ -115,10 +115,7 @@ fn read_starts(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result<()>
 
 /// Finds the leader of each partition of these topics. Returns `None` if the cluster can't report
 /// the whole state of a queue.
-fn leaders(
-    cluster: &mut Cluster,
-    names: &[String],
-) -> Result<Option<BTreeMap<PartitionName, QueueAddress>>> {
+fn leaders(cluster: &mut Cluster, names: &[String]) -> Result<Option<BTreeMap<Key, QueueAddress>>> {
     let (told, memory) = with_memory(cluster, Some(names))?;
     let all = told.topics.iter().filter_map(|found| Some((topic(found.name.as_ref()?), found)));
     let all = all.flat_map(|(name, topic)| {
@@ -139,7 +136,7 @@ pub(super) fn write(
     target: &mut Cluster,
     id: &str,
     here: &Group,
-    new: Vec<(PartitionName, StateSnapshot)>,
+    new: Vec<(Key, StateSnapshot)>,
 ) -> Result<()> {
     let unread = new.iter().filter(|((topic, _), _)| !here.topics.contains(topic));
     let unread = BTreeMap::from_iter(

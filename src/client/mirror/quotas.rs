@@ -8,13 +8,13 @@ use serde_json::json;
 
 use super::access::CopyResult;
 use super::fingerprints::{Fingerprints, fingerprint_of};
-use super::survey::ClusterPair;
+use super::survey::Pair;
 use crate::access::{alter_quotas, quotas, shown};
 use crate::connection::code_of;
 
 /// Sets the quotas at the target that were never copied. With `dry`, the target only validates
 /// them.
-pub fn copy_quotas(pair: &mut ClusterPair, dry: bool) -> Result<CopyResult> {
+pub fn copy_quotas(pair: &mut Pair, dry: bool) -> Result<CopyResult> {
     let mut fingerprints = Fingerprints::read(pair, "quotas")?;
     let mut due = BTreeSet::new();
     let all = quotas(&mut pair.source).context("quotas are left behind: at the source")?;

@@ -16,11 +16,10 @@ use super::partitions::MirroredPartitions;
 use super::relation::Relation;
 use super::stream::Flow;
 use super::survey::{
-    ClusterPair, CopyState, DELETED, PairEnds, PartitionPair, SurveyedTopic, TopicTraits,
-    count_promoted, mirrored,
+    DELETED, Ends, Pair, PartitionPair, State, Topic, TopicTraits, count_promoted, mirrored,
 };
 use super::{access, quotas, settings, writer};
-use crate::cluster::PartitionName;
+use crate::cluster::Key;
 use crate::command_line::UsageError;
 use crate::connection::ClientError;
 use crate::records::now_ms;
@@ -74,7 +73,7 @@ pub struct TopicProgress {
 /// records up to `ends` are copied.
 struct Pending {
     groups: Sides,
-    ends: BTreeMap<PartitionName, i64>,
+    ends: BTreeMap<Key, i64>,
     read_at_ms: i64,
 }
 
@@ -82,7 +81,7 @@ impl Pending {
     /// Returns the range of offsets that consumer groups may get at the target, for each partition
     /// that is still being mirrored. Returns `None` until all those partitions are copied up to
     /// `ends`, the source's end offsets from just after the groups were read.
-    fn reached(&self, known: &BTreeMap<&PartitionName, PairEnds>) -> Option<Bounds> {
+    fn reached(&self, known: &BTreeMap<&Key, Ends>) -> Option<Bounds> {
         let going = self.ends.iter().filter_map(|(key, goal)| Some((key, *goal, known.get(key)?)));
         let each = going.map(|(key, goal, ends)| {
             // The source may have lost records that weren't copied.
@@ -95,7 +94,7 @@ impl Pending {
 
 /// The state of a running mirror, which the caller drives by calling [`Mirror::step`].
 pub struct Mirror {
-    pair: ClusterPair,
+    pair: Pair,
     options: Options,
     notes: Notes,
     partitions: MirroredPartitions,
@@ -125,7 +124,7 @@ pub struct Mirror {
 impl Mirror {
     /// Creates a mirror that hasn't started yet. `say` is called with each warning for the
     /// operator.
-    pub fn new(pair: ClusterPair, options: Options, say: fn(&str)) -> Mirror {
+    pub fn new(pair: Pair, options: Options, say: fn(&str)) -> Mirror {
         let now = Instant::now();
         Mirror {
             pair,
@@ -149,7 +148,7 @@ impl Mirror {
     }
 
     /// The connections to both clusters, for work between two steps.
-    pub fn pair(&mut self) -> &mut ClusterPair {
+    pub fn pair(&mut self) -> &mut Pair {
         &mut self.pair
     }
 
@@ -211,7 +210,7 @@ impl Mirror {
 
     /// Notes the topics that wait for their promotion. Returns whether the last of them were
     /// promoted since the previous round.
-    fn follow_promotions(&mut self, topics: &[SurveyedTopic]) -> Result<bool> {
+    fn follow_promotions(&mut self, topics: &[Topic]) -> Result<bool> {
         let unpromoted = topics.iter().filter(|topic| !topic.state.is_left());
         let unpromoted = BTreeSet::from_iter(unpromoted.map(|topic| topic.name.to_string()));
         // The target is asked, because `topics` lacks a promoted topic that the source has deleted.
@@ -223,7 +222,7 @@ impl Mirror {
     }
 
     /// Fails, and stops all copying, while the target would open topics that the source has closed.
-    fn guard(&mut self, topics: &[SurveyedTopic]) -> Result<()> {
+    fn guard(&mut self, topics: &[Topic]) -> Result<()> {
         if !self.options.acls {
             return Ok(());
         }
@@ -236,7 +235,7 @@ impl Mirror {
     }
 
     /// Starts copying the partitions of these topics that aren't being copied.
-    fn start_streams(&mut self, topics: &[SurveyedTopic]) {
+    fn start_streams(&mut self, topics: &[Topic]) {
         let parts = mirrored(topics);
         if self.partitions.follow(&parts) {
             self.pending = None;
@@ -281,13 +280,13 @@ impl Mirror {
 
     /// Copies ACLs and quotas if that is due. ACLs are also copied before a topic is created, so
     /// that no record of it comes before its denials.
-    fn copy_access(&mut self, topics: &[SurveyedTopic]) -> Result<()> {
+    fn copy_access(&mut self, topics: &[Topic]) -> Result<()> {
         let of_state =
             |state| topics.iter().filter(move |topic| topic.state == state && topic.partitions > 0);
-        let new = BTreeSet::from_iter(of_state(CopyState::New).map(|topic| topic.name.to_string()));
+        let new = BTreeSet::from_iter(of_state(State::New).map(|topic| topic.name.to_string()));
         let now = Instant::now();
         // Once the last topic is promoted, the target's ACLs and quotas are left alone.
-        let is_due = now >= self.next_access && of_state(CopyState::Mirrored).next().is_some();
+        let is_due = now >= self.next_access && of_state(State::Mirrored).next().is_some();
         // A topic that the target refuses stays new, and must not cost a copy in each round.
         let is_due_for_new = !new.is_subset(&self.new_at_last_acls)
             || !new.is_empty() && now >= self.next_acls_for_new;
@@ -313,18 +312,18 @@ impl Mirror {
 
     /// Creates missing topics and partitions at the target, and copies the settings of some topics.
     /// Returns whether the target has got new partitions.
-    fn follow_settings(&mut self, topics: &[SurveyedTopic]) -> Result<bool> {
+    fn follow_settings(&mut self, topics: &[Topic]) -> Result<bool> {
         let turn = self.next_topic..self.next_topic + TOPICS_PER_ROUND;
         self.next_topic = if turn.end < topics.len() { turn.end } else { 0 };
         let due = topics.iter().enumerate().filter(|(at, topic)| match topic.state {
-            CopyState::New => topic.partitions > 0,
+            State::New => topic.partitions > 0,
             // The settings of a topic for dead letters that a user has named say who may read it.
-            CopyState::Mirrored
+            State::Mirrored
                 if topic.name.starts_with(letters::PREFIX) && topic.named().jobs.is_none() =>
             {
                 true
             }
-            CopyState::Mirrored => turn.contains(at) || topic.parts.len() < topic.partitions,
+            State::Mirrored => turn.contains(at) || topic.parts.len() < topic.partitions,
             _ => false,
         });
         let due = Vec::from_iter(due.map(|(_, topic)| topic));
@@ -336,7 +335,7 @@ impl Mirror {
 
     /// Updates each partition's lag, and moves its start offset at the target up to the source's.
     /// Returns the start and end offsets of the partitions that are being copied.
-    fn measure(&mut self, parts: &[&PartitionPair], began_ms: i64) -> Vec<Option<PairEnds>> {
+    fn measure(&mut self, parts: &[&PartitionPair], began_ms: i64) -> Vec<Option<Ends>> {
         let slots = &mut self.partitions.slots;
         let written = Vec::from_iter(parts.iter().map(|part| slots[&part.key].written()));
         let told = parts.iter().zip(self.pair.ends(parts)).zip(written);
@@ -351,7 +350,7 @@ impl Mirror {
     fn copy_groups(
         &mut self,
         parts: &[&PartitionPair],
-        ends: &[Option<PairEnds>],
+        ends: &[Option<Ends>],
         read: Option<Sides>,
         read_at_ms: i64,
     ) {
@@ -411,7 +410,7 @@ impl Mirror {
         self.notes.tell_all(failures);
     }
 
-    fn report(&mut self, topics: &[SurveyedTopic]) {
+    fn report(&mut self, topics: &[Topic]) {
         self.progress.clear();
         if self.unpromoted.is_empty() {
             self.notes.tell("the source has no topic to copy; waiting for one".into());
@@ -420,18 +419,16 @@ impl Mirror {
         for topic in topics {
             let name = topic.name.as_str();
             match topic.state {
-                CopyState::Deleted => {
+                State::Deleted => {
                     self.notes.tell(format!("topic {name} isn't copied: {DELETED}"));
                     continue;
                 }
-                CopyState::Open | CopyState::Promoted => {
+                State::Open | State::Promoted => {
                     self.notes.tell(format!("topic {name} is open to producers, and isn't copied"));
                     continue;
                 }
-                CopyState::Stopped(why) => {
-                    self.notes.tell(format!("topic {name} has stopped: {why}"))
-                }
-                CopyState::New | CopyState::Mirrored => {}
+                State::Stopped(why) => self.notes.tell(format!("topic {name} has stopped: {why}")),
+                State::New | State::Mirrored => {}
             }
             let own = Vec::from_iter(topic.parts.iter().filter_map(|part| slots.get(&part.key)));
             let complete_at_ms = own.iter().map(|slot| slot.reached.at_ms).min().unwrap_or(0);
@@ -473,7 +470,7 @@ mod tests {
         let ends = BTreeMap::from([(kept.clone(), 20), (stopped, 20)]);
         let pending = Pending { groups: Sides::default(), ends, read_at_ms: 0 };
         for (end, source_end, highest) in [(10, 12, None), (14, 30, None), (15, 15, Some(15))] {
-            let ends = PairEnds { source_start: 0, start: 0, end, source_end };
+            let ends = Ends { source_start: 0, start: 0, end, source_end };
             let expected = highest.map(|offset| [(kept.clone(), 0..offset)].into());
             assert_eq!(pending.reached(&[(&kept, ends)].into()), expected);
         }

@@ -6,7 +6,7 @@ use anyhow::{Context, Error, Result, bail};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 
 use super::inherited::{Defaults, is_default, is_retention};
-use super::survey::{ClusterPair, CopyState, SurveyedTopic};
+use super::survey::{Pair, State, Topic};
 use crate::access::are_acls_on;
 use crate::cluster::Cluster;
 use crate::command_line::UsageError;
@@ -59,12 +59,7 @@ pub struct Followed {
 /// # Errors
 /// Fails if a request to a cluster gets no response, or with a [`UsageError`] if the target doesn't
 /// accept mirrored topics.
-pub fn follow(
-    pair: &mut ClusterPair,
-    topics: &[&SurveyedTopic],
-    options: &str,
-    dry: bool,
-) -> Result<Followed> {
+pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> Result<Followed> {
     let mut followed = Followed::default();
     if topics.is_empty() {
         return Ok(followed);
@@ -88,7 +83,7 @@ pub fn follow(
                 tiered.push(*topic);
             }
             let done = source.and_then(|source| match topic.state {
-                CopyState::New | CopyState::Deleted => {
+                State::New | State::Deleted => {
                     followed.create(target, topic, &source, options, dry)
                 }
                 _ => followed.change(target, topic, &source, &own(&mut copies, "target")?),
@@ -126,10 +121,7 @@ fn has_bucket(cluster: &mut Cluster) -> Option<bool> {
 /// Finds the mirrored topics whose settings would make the target keep or deliver other records
 /// than the source. Returns each topic's name, and a message about one such setting. A value that
 /// the target would refuse is ignored.
-pub fn differing<'a>(
-    pair: &mut ClusterPair,
-    copies: &[&'a SurveyedTopic],
-) -> Result<Vec<(&'a str, String)>> {
+pub fn differing<'a>(pair: &mut Pair, copies: &[&'a Topic]) -> Result<Vec<(&'a str, String)>> {
     let defaults = Defaults::read(&mut pair.target)?;
     let mut found = Vec::new();
     for some in copies.chunks(RESOURCES_PER_REQUEST) {
@@ -180,7 +172,7 @@ pub fn differing<'a>(
 
 /// Lets copies inherit the settings that their sources inherit, where the target's default is the
 /// same. A mirror that still runs would undo that.
-pub fn inherit_again(pair: &mut ClusterPair, names: &[String]) -> Result<()> {
+pub fn inherit_again(pair: &mut Pair, names: &[String]) -> Result<()> {
     for some in names.chunks(RESOURCES_PER_REQUEST) {
         let topics = Vec::from_iter(some.iter().map(|name| Of::Topic(name)));
         let sources = values(&mut pair.source, &topics, Some(&IN_EFFECT))?;
@@ -198,7 +190,7 @@ pub fn inherit_again(pair: &mut ClusterPair, names: &[String]) -> Result<()> {
 
 /// The value that a copy's [`MIRROR_EPOCH`] should get, unless the `noted` one is near enough. A
 /// promotion needs it to get above the leader epochs that clients have seen in either cluster.
-fn epoch_to_note(topic: &SurveyedTopic, noted: i32) -> Option<String> {
+fn epoch_to_note(topic: &Topic, noted: i32) -> Option<String> {
     let locations = topic.parts.iter().flat_map(|part| [Some(part.source), part.copy]).flatten();
     let highest = locations.map(|location| location.epoch).max()?;
     (highest.saturating_sub(noted) > MIRROR_EPOCH_LAG).then(|| highest.to_string())
@@ -209,14 +201,14 @@ fn is_refusal(error: &Error) -> bool {
 }
 
 impl Followed {
-    fn note(&mut self, topic: &SurveyedTopic, setting: &str, why: impl std::fmt::Display) {
+    fn note(&mut self, topic: &Topic, setting: &str, why: impl std::fmt::Display) {
         self.notes
             .push(format!("{setting} of topic {} is left behind: {why}", topic.name.as_str()));
     }
 
     /// Notes that these topics, which the source tiers, won't be tiered by a target without a
     /// bucket. Their setting is copied in any case.
-    fn note_tiering(&mut self, target: &mut Cluster, tiered: &[&SurveyedTopic]) {
+    fn note_tiering(&mut self, target: &mut Cluster, tiered: &[&Topic]) {
         if tiered.is_empty() {
             return;
         }
@@ -236,7 +228,7 @@ impl Followed {
 
     /// Returns the value that the target's topic should have for a setting of the source's topic,
     /// or `None` if it should inherit its default.
-    fn wanted(&mut self, topic: &SurveyedTopic, setting: &Described) -> Option<String> {
+    fn wanted(&mut self, topic: &Topic, setting: &Described) -> Option<String> {
         let name = setting.name.as_str();
         let value = setting.value.as_deref()?;
         let is_own = setting.config_source == SOURCE_TOPIC || IN_EFFECT.contains(&name);
@@ -251,7 +243,7 @@ impl Followed {
     fn create(
         &mut self,
         target: &mut Cluster,
-        topic: &SurveyedTopic,
+        topic: &Topic,
         source: &[Described],
         options: &str,
         dry: bool,
@@ -307,7 +299,7 @@ impl Followed {
     fn change(
         &mut self,
         target: &mut Cluster,
-        topic: &SurveyedTopic,
+        topic: &Topic,
         source: &[Described],
         copy: &[Described],
     ) -> Result<()> {

@@ -8,7 +8,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{MetadataResponse, TopicName};
 use uuid::Uuid;
 
-use crate::cluster::{self, Cluster, PartitionName, metadata_request};
+use crate::cluster::{self, Cluster, Key, metadata_request};
 use crate::command_line::UsageError;
 use crate::connection::{check, code_of, explained, is_denial};
 use crate::settings::{Of, value_of, values};
@@ -21,7 +21,7 @@ use hutong_protocol::model::letters;
 /// The most bytes that the value of the `hutong.mirror.source` setting may have.
 const MARK_BYTES_MAX: usize = 1024;
 
-/// Why a topic is [`CopyState::Deleted`].
+/// Why a topic is [`State::Deleted`].
 pub const DELETED: &str =
     "it was promoted and then deleted, so only 'hutong mirror run --anew' copies it again";
 const GONE: &str = "the source has no such topic any more, or hides it: keep the copy with \
@@ -31,7 +31,7 @@ const REMADE: &str = "the source's topic isn't the one that was copied, but was 
                       delete it with all its records to have the new one copied";
 
 /// The connections to a mirror's source cluster and target cluster.
-pub struct ClusterPair {
+pub struct Pair {
     pub source: Cluster,
     pub target: Cluster,
     /// What the copies note in place of the source's cluster id, if the source serves a backup.
@@ -49,7 +49,7 @@ pub struct LetterTopics {
 
 /// The relation between a topic of the source and the target's topic of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CopyState {
+pub enum State {
     /// The target has no topic of this name.
     New,
     Mirrored,
@@ -63,15 +63,15 @@ pub enum CopyState {
     Stopped(&'static str),
 }
 
-impl CopyState {
+impl State {
     /// Whether the target has a copy, which may have stopped.
     pub fn is_copy(self) -> bool {
-        matches!(self, CopyState::Mirrored | CopyState::Stopped(_))
+        matches!(self, State::Mirrored | State::Stopped(_))
     }
 
     /// Whether the topic belongs to the target alone, so that a mirror doesn't touch it.
     pub fn is_left(self) -> bool {
-        matches!(self, CopyState::Open | CopyState::Promoted | CopyState::Deleted)
+        matches!(self, State::Open | State::Promoted | State::Deleted)
     }
 }
 
@@ -86,11 +86,11 @@ pub struct TopicTraits<'a> {
 
 /// A topic of the source, or a copy of one.
 #[derive(Debug)]
-pub struct SurveyedTopic {
+pub struct Topic {
     pub name: TopicName,
     /// See [`TopicTraits::jobs`].
     jobs: Option<String>,
-    pub state: CopyState,
+    pub state: State,
     /// The source's cluster id and topic id.
     pub origin: String,
     /// The options of the mirror that has created the topic at the target, unless they were the
@@ -109,7 +109,7 @@ pub struct SurveyedTopic {
 /// A partition of the source, together with its copy at the target if there is one.
 #[derive(Clone, Debug)]
 pub struct PartitionPair {
-    pub key: PartitionName,
+    pub key: Key,
     pub source: Location,
     pub copy: Option<Location>,
     /// When the copy was created, in milliseconds since 1970.
@@ -142,7 +142,7 @@ pub struct DatedEnd {
 impl DatedEnd {
     /// Returns this end offset of the source if the target's partition still reaches it, and the
     /// default otherwise. A restore of the target from a backup may have shortened the partition.
-    pub(super) fn within(self, ends: PairEnds) -> DatedEnd {
+    pub(super) fn within(self, ends: Ends) -> DatedEnd {
         if self.end <= ends.end { self } else { DatedEnd::default() }
     }
 }
@@ -158,14 +158,14 @@ pub struct Location {
 
 /// The start and end offsets of a partition at the source, and of its copy at the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PairEnds {
+pub struct Ends {
     pub source_start: i64,
     pub start: i64,
     pub end: i64,
     pub source_end: i64,
 }
 
-impl PairEnds {
+impl Ends {
     /// How many offsets are left to copy.
     pub fn lag(&self) -> i64 {
         (self.source_end - self.end.max(self.source_start)).max((self.source_end > self.end).into())
@@ -179,10 +179,10 @@ impl fmt::Display for PartitionPair {
 }
 
 /// The partitions of the mirrored topics.
-pub fn mirrored(topics: &[SurveyedTopic]) -> Vec<&PartitionPair> {
+pub fn mirrored(topics: &[Topic]) -> Vec<&PartitionPair> {
     topics
         .iter()
-        .filter(|topic| topic.state == CopyState::Mirrored)
+        .filter(|topic| topic.state == State::Mirrored)
         .flat_map(|topic| &topic.parts)
         .collect()
 }
@@ -215,7 +215,7 @@ pub fn check_target(target: &mut Cluster) -> Result<()> {
 /// Where a topic of the target has come from.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Descent {
-    /// It is a copy of this origin. See [`SurveyedTopic::origin`].
+    /// It is a copy of this origin. See [`Topic::origin`].
     Copy(String),
     /// A copy of this origin was promoted under the topic's name. The topic may be a later one.
     Promoted(String),
@@ -294,17 +294,14 @@ impl LetterTopics {
     }
 }
 
-impl ClusterPair {
-    pub fn new(source: Cluster, target: Cluster) -> ClusterPair {
-        ClusterPair { source, target, source_name: None, letter_topics: LetterTopics::default() }
+impl Pair {
+    pub fn new(source: Cluster, target: Cluster) -> Pair {
+        Pair { source, target, source_name: None, letter_topics: LetterTopics::default() }
     }
 
     /// Reads the wanted topics of both clusters, and returns them sorted by name. Kafka's internal
     /// topics are never among them.
-    pub fn survey(
-        &mut self,
-        is_wanted: &dyn Fn(TopicTraits<'_>) -> bool,
-    ) -> Result<Vec<SurveyedTopic>> {
+    pub fn survey(&mut self, is_wanted: &dyn Fn(TopicTraits<'_>) -> bool) -> Result<Vec<Topic>> {
         let (target, memory) =
             with_memory(&mut self.target, None).context("can't ask the target")?;
         let source = self.source.metadata(None).context("can't ask the source")?;
@@ -334,18 +331,18 @@ impl ClusterPair {
             let promoted = memory.as_ref().and_then(|memory| memory.promoted.get(name.as_str()));
             let was_promoted = promoted == Some(&origin);
             let jobs = jobs.get(name.as_str()).cloned();
-            all.push(SurveyedTopic {
+            all.push(Topic {
                 jobs,
-                ..SurveyedTopic::new(name, origin, &topic, copy.as_ref(), was_promoted)
+                ..Topic::new(name, origin, &topic, copy.as_ref(), was_promoted)
             });
         }
         for (name, copy) in copies {
             if let Some(origin) = source_of(&copy).filter(|origin| origin.starts_with(&cluster_id))
             {
-                all.push(SurveyedTopic {
+                all.push(Topic {
                     name,
                     jobs: None,
-                    state: CopyState::Stopped(GONE),
+                    state: State::Stopped(GONE),
                     origin: origin.into(),
                     options: String::new(),
                     partitions: copy.partitions.len(),
@@ -360,7 +357,7 @@ impl ClusterPair {
 
     /// Requests the start and end offsets of these partitions in both clusters. Returns them, or
     /// the reason why they aren't known.
-    pub fn ends(&mut self, parts: &[&PartitionPair]) -> Vec<Result<PairEnds, String>> {
+    pub fn ends(&mut self, parts: &[&PartitionPair]) -> Vec<Result<Ends, String>> {
         let mut found = vec![Ok([0; 4]); parts.len()];
         // A mirror may be writing meanwhile. The target's offsets are requested after the source's
         // start offset and before its end offset. So the target's end never wrongly seems to lie
@@ -386,7 +383,7 @@ impl ClusterPair {
                 }
             }
         }
-        let ends = |[source_start, start, end, source_end]: [i64; 4]| PairEnds {
+        let ends = |[source_start, start, end, source_end]: [i64; 4]| Ends {
             source_start,
             start,
             end,
@@ -399,7 +396,7 @@ impl ClusterPair {
 fn offsets(
     cluster: &mut Cluster,
     leader: i32,
-    keys: &[PartitionName],
+    keys: &[Key],
     time: i64,
 ) -> Vec<Result<i64, String>> {
     let told = match leader {
@@ -421,22 +418,22 @@ pub(super) fn by_leader<T>(items: impl Iterator<Item = (i32, T)>) -> BTreeMap<i3
     sorted
 }
 
-impl SurveyedTopic {
+impl Topic {
     fn new(
         name: TopicName,
         origin: String,
         source: &MetadataResponseTopic,
         copy: Option<&MetadataResponseTopic>,
         was_promoted: bool,
-    ) -> SurveyedTopic {
+    ) -> Topic {
         let mark = copy.and_then(source_of).map(|mark| mark.rsplit_once('@').unwrap_or((mark, "")));
         let (state, counted) = match (copy, mark) {
-            (None, _) if was_promoted => (CopyState::Deleted, source),
-            (None, _) => (CopyState::New, source),
-            (_, None) if was_promoted => (CopyState::Promoted, source),
-            (_, None) => (CopyState::Open, source),
-            (_, Some((of, _))) if of == origin => (CopyState::Mirrored, source),
-            (Some(copy), _) => (CopyState::Stopped(REMADE), copy),
+            (None, _) if was_promoted => (State::Deleted, source),
+            (None, _) => (State::New, source),
+            (_, None) if was_promoted => (State::Promoted, source),
+            (_, None) => (State::Open, source),
+            (_, Some((of, _))) if of == origin => (State::Mirrored, source),
+            (Some(copy), _) => (State::Stopped(REMADE), copy),
         };
         let rest = mark.map_or("", |(_, rest)| rest);
         let (since, options) = rest.split_once(' ').unwrap_or((rest, ""));
@@ -446,8 +443,8 @@ impl SurveyedTopic {
         let parts = locations(source).into_iter().filter_map(|(number, source)| {
             let copy = copies.get(&number).copied();
             let reached = DatedEnd::default();
-            let is_listed = matches!(state, CopyState::New | CopyState::Open | CopyState::Promoted)
-                || state == CopyState::Mirrored && copy.is_some();
+            let is_listed = matches!(state, State::New | State::Open | State::Promoted)
+                || state == State::Mirrored && copy.is_some();
             is_listed.then(|| PartitionPair {
                 key: (name.clone(), number),
                 source,
@@ -456,7 +453,7 @@ impl SurveyedTopic {
                 reached,
             })
         });
-        SurveyedTopic {
+        Topic {
             parts: parts.collect(),
             name,
             jobs: None,

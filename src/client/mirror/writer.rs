@@ -11,7 +11,7 @@ use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
 use super::stream::{Flow, Load};
-use super::survey::{PairEnds, PartitionPair, by_leader};
+use super::survey::{Ends, PartitionPair, by_leader};
 use crate::cluster::{Cluster, Dialer};
 use crate::connection::{Connection, check};
 use hutong_protocol::kafka::mirror::{CopiedRange, FROM_BYTES, MIRROR_ACKS};
@@ -76,7 +76,7 @@ fn write(connection: &mut Connection, all: &[(&PartitionPair, Bytes)]) -> Result
 /// offset up to the source's. A partition that isn't copied up to that offset is skipped.
 pub fn trim<'a>(
     target: &mut Cluster,
-    all: impl Iterator<Item = (&'a PartitionPair, PairEnds)>,
+    all: impl Iterator<Item = (&'a PartitionPair, Ends)>,
 ) -> Result<()> {
     let behind =
         all.filter(|(_, ends)| ends.start < ends.source_start && ends.source_start <= ends.end);

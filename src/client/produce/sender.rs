@@ -12,7 +12,7 @@ use super::backlog::{BATCH_BYTES_MAX, Backlog};
 use super::entry::OutgoingRecord;
 use crate::cluster::{Cluster, topic};
 use crate::connection::{check, in_words};
-use crate::records::leaders::PartitionLeaders;
+use crate::records::leaders::Leaders;
 use crate::records::now_ms;
 use crate::records::retry::{RetryTimeout, is_final};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -57,7 +57,7 @@ pub struct Sender<'a, R: Receipts> {
     receipts: R,
     pub cluster: &'a mut Cluster,
     retry_timeout: RetryTimeout,
-    leaders: PartitionLeaders,
+    leaders: Leaders,
     producer: BatchProducer,
     backlogs: BTreeMap<i32, Backlog<R::Origin>>,
     /// Records without keys fill a batch of one partition before they move to the next, so a short
@@ -124,7 +124,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
 
     fn refresh(&mut self) -> Result<()> {
         loop {
-            match PartitionLeaders::ask(self.cluster, self.options.topic, false) {
+            match Leaders::ask(self.cluster, self.options.topic, false) {
                 Ok(leaders) => {
                     self.leaders = leaders;
                     return Ok(());
@@ -233,11 +233,9 @@ fn find_or_create(
     cluster: &mut Cluster,
     topic: &str,
     retry_timeout: &RetryTimeout,
-) -> Result<PartitionLeaders> {
+) -> Result<Leaders> {
     for _ in 0..CREATION_TRIES {
-        if let Some(leaders) =
-            retry_timeout.retry(|| PartitionLeaders::find(cluster, topic, true))?
-        {
+        if let Some(leaders) = retry_timeout.retry(|| Leaders::find(cluster, topic, true))? {
             return Ok(leaders);
         }
         std::thread::sleep(CREATION_PAUSE);

@@ -16,7 +16,7 @@ use super::leaders::{Led, job_lists};
 use crate::cluster::Cluster;
 use crate::connection::check;
 use crate::group::coordinator::{Committed, group_id};
-use crate::records::leaders::PartitionLeaders;
+use crate::records::leaders::Leaders;
 use hutong_protocol::kafka::job_fields::{JobList, RANGES_MAX, SENT_TAG, SentLetters, bookmark_of};
 
 /// How many letters of a partition can be sent before their turn.
@@ -154,7 +154,7 @@ impl ResentLetters {
             .with_group_id(Some(group_id(&self.id)))
             .with_unknown_tagged_field(SENT_TAG, sent.encode().into());
         let (topic, partition) = &self.at.key;
-        let leader = PartitionLeaders::ask(cluster, topic, false)?.of(*partition)?;
+        let leader = Leaders::ask(cluster, topic, false)?.of(*partition)?;
         let answer = cluster.broker(leader)?.send(&request)?;
         check(answer.error_code, answer.error_message.as_ref())?;
         let told = answer.responses.iter().flat_map(|topic| &topic.partitions).next();

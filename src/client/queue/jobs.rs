@@ -14,7 +14,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use super::describe::Queues;
 use super::job_words::in_words;
 use super::leaders::{Led, job_lists};
-use crate::cluster::{Cluster, PartitionName};
+use crate::cluster::{Cluster, Key};
 use crate::records::Record;
 use hutong_protocol::kafka::job_fields::{JobFate, JobList, JobRange, JobState, Sorting};
 use hutong_protocol::kafka::mirror_fields::QUEUES_PER_REQUEST;
@@ -38,7 +38,7 @@ pub struct JobChoice<'a> {
 /// An unfinished job, or a range of offsets whose records weren't read.
 #[derive(Debug)]
 pub struct UnfinishedJob<T> {
-    pub key: PartitionName,
+    pub key: Key,
     pub job_range: JobRange,
     /// How often the group delivers a job.
     pub deliveries_max: u32,

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::DescribeShareGroupOffsetsRequest;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
-use crate::cluster::{Cluster, PartitionName};
+use crate::cluster::{Cluster, Key};
 use crate::connection::check;
 use crate::records::{FetchOptions, Record, fetch};
 use hutong_protocol::kafka::job_fields::{JOBS_TAG, JobLists, JobsWanted};
@@ -22,7 +22,7 @@ const DECOMPRESSED_BYTES_MAX: u64 = 64 << 20;
 /// A partition with its leader.
 #[derive(Clone, Debug)]
 pub(super) struct Led {
-    pub key: PartitionName,
+    pub key: Key,
     pub topic_id: TopicId,
     /// Negative if there is none.
     pub leader: i32,

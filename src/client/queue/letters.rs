@@ -10,7 +10,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use super::bookmark::Bookmark;
 use super::describe::{Queues, queues};
 use super::leaders::Led;
-use crate::cluster::{Cluster, PartitionName};
+use crate::cluster::{Cluster, Key};
 use crate::group::standing::Standing;
 use crate::records::Record;
 use crate::topic::offsets::{Offsets, offsets};
@@ -79,7 +79,7 @@ pub fn count(
 #[derive(Debug)]
 pub struct Letter<T> {
     /// The partition and the offset of the letter itself.
-    pub key: PartitionName,
+    pub key: Key,
     pub offset: i64,
     /// When the letter was written, in milliseconds since 1970.
     pub died: i64,
@@ -107,7 +107,7 @@ pub struct Unsent<T> {
     /// The first letters that the user may read, by topic, partition and offset.
     pub first: Vec<Letter<T>>,
     /// Where the list would go on.
-    pub next: Option<(PartitionName, i64)>,
+    pub next: Option<(Key, i64)>,
 }
 
 /// Which dead letters of a share group are listed.
@@ -115,7 +115,7 @@ pub struct Unsent<T> {
 pub struct Page<'a> {
     pub group: &'a str,
     /// The partition and the offset at which the list begins.
-    pub from: Option<(PartitionName, i64)>,
+    pub from: Option<(Key, i64)>,
     pub count: usize,
     /// No further records are fetched after this time.
     pub until: Instant,

@@ -21,7 +21,7 @@ pub type TopicIds = BTreeMap<TopicName, TopicId>;
 /// The leaders of a topic's partitions, as the metadata has named them. The topic has at least one
 /// partition.
 #[derive(Debug)]
-pub struct PartitionLeaders {
+pub struct Leaders {
     /// The topic's id, which tells it from earlier topics of the same name. Old brokers report
     /// none.
     pub id: Option<TopicId>,
@@ -34,17 +34,15 @@ pub fn id_of(found: &MetadataResponseTopic) -> Option<TopicId> {
     (!found.topic_id.is_nil()).then(|| TopicId(*found.topic_id.as_bytes()))
 }
 
-impl PartitionLeaders {
+impl Leaders {
     /// Asks the cluster. With `create`, it makes a missing topic if its settings allow that.
-    pub fn ask(cluster: &mut Cluster, topic: &str, create: bool) -> Result<PartitionLeaders> {
+    pub fn ask(cluster: &mut Cluster, topic: &str, create: bool) -> Result<Leaders> {
         let answer = cluster.ask_metadata(Some(&[topic.to_owned()]), create)?;
-        PartitionLeaders::new(
-            answer.topics.into_iter().next().context("the answer names no topic")?,
-        )
+        Leaders::new(answer.topics.into_iter().next().context("the answer names no topic")?)
     }
 
     /// Takes a topic's metadata.
-    pub fn new(mut found: MetadataResponseTopic) -> Result<PartitionLeaders> {
+    pub fn new(mut found: MetadataResponseTopic) -> Result<Leaders> {
         check(found.error_code, None).context(match ErrorCode(found.error_code) {
             ErrorCode::INVALID_TOPIC_EXCEPTION => "a name has up to 249 of a-z A-Z 0-9 . _ -",
             _ => "the topic isn't available",
@@ -52,16 +50,12 @@ impl PartitionLeaders {
         ensure!(!found.partitions.is_empty(), "the topic has no partitions yet");
         found.partitions.sort_by_key(|partition| partition.partition_index);
         let brokers = found.partitions.iter().map(|partition| *partition.leader_id).collect();
-        Ok(PartitionLeaders { id: id_of(&found), brokers, asked: Instant::now() })
+        Ok(Leaders { id: id_of(&found), brokers, asked: Instant::now() })
     }
 
-    /// Like [`ask`](PartitionLeaders::ask), but a missing topic is `None`.
-    pub fn find(
-        cluster: &mut Cluster,
-        topic: &str,
-        create: bool,
-    ) -> Result<Option<PartitionLeaders>> {
-        match PartitionLeaders::ask(cluster, topic, create) {
+    /// Like [`ask`](Leaders::ask), but a missing topic is `None`.
+    pub fn find(cluster: &mut Cluster, topic: &str, create: bool) -> Result<Option<Leaders>> {
+        match Leaders::ask(cluster, topic, create) {
             Err(error) if code_of(&error) == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
                 Ok(None)
             }

@@ -17,7 +17,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
 
-use super::cluster::{self, PartitionName};
+use super::cluster::{self, Key};
 use crate::connection::{Connection, check};
 use crate::records::leaders::TopicIds;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -102,7 +102,7 @@ pub fn fetch(
 /// of `from`.
 pub fn fetch_all(
     leader: &mut Connection,
-    from: &[(PartitionName, i64)],
+    from: &[(Key, i64)],
     options: FetchOptions,
 ) -> anyhow::Result<Vec<Fetched>> {
     fetch_by_id(leader, from, &TopicIds::new(), options)
@@ -112,7 +112,7 @@ pub fn fetch_all(
 /// and a broker that takes ids.
 pub fn fetch_by_id(
     leader: &mut Connection,
-    from: &[(PartitionName, i64)],
+    from: &[(Key, i64)],
     ids: &TopicIds,
     options: FetchOptions,
 ) -> anyhow::Result<Vec<Fetched>> {
@@ -125,7 +125,7 @@ pub fn fetch_by_id(
 
 /// The request of [`fetch_by_id`], for a caller that sends it itself.
 pub fn fetch_request(
-    from: &[(PartitionName, i64)],
+    from: &[(Key, i64)],
     ids: &TopicIds,
     options: FetchOptions,
 ) -> anyhow::Result<FetchRequest> {
@@ -156,7 +156,7 @@ pub fn fetch_request(
 pub fn fetched(
     request: &FetchRequest,
     answer: FetchResponse,
-    from: &[(PartitionName, i64)],
+    from: &[(Key, i64)],
 ) -> anyhow::Result<Vec<Fetched>> {
     let names = request.topics.iter().map(|topic| (topic.topic_id, &topic.topic));
     let names = BTreeMap::from_iter(names);
@@ -211,7 +211,7 @@ impl Fetched {
     }
 
     /// The partition with its topic.
-    pub fn key(&self) -> PartitionName {
+    pub fn key(&self) -> Key {
         (self.topic.clone(), self.partition)
     }
 

@@ -5,19 +5,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use super::limits::{REGISTRY_BACKOFF, SCHEMA_CACHE_BYTES_MAX, SCHEMA_CACHE_ENTRIES_MAX};
-use super::source::RegistryFailure;
+use super::source::Failure;
 use hutong_schema::Schema;
-use hutong_schema::wire::SchemaName;
+use hutong_schema::wire::Name;
 
 /// What a registry has answered when it was asked for a schema.
-pub(super) type CachedAnswer = Result<Arc<Schema>, RegistryFailure>;
+pub(super) type CachedAnswer = Result<Arc<Schema>, Failure>;
 
 /// The schemas of one registry, as one login sees them. Threads can share it.
 #[derive(Default)]
 pub struct Cache(Mutex<Entries>);
 
 /// An id or a GUID, and its context.
-type SchemaKey = (SchemaName, String);
+type SchemaKey = (Name, String);
 
 #[derive(Default)]
 struct Entries {
@@ -39,7 +39,7 @@ impl Cache {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn get(&self, context: &str, name: SchemaName) -> Option<CachedAnswer> {
+    pub(super) fn get(&self, context: &str, name: Name) -> Option<CachedAnswer> {
         let entries = &mut *self.entries();
         let entry = entries.by_name.get_mut(&(name, context.into()))?;
         entries.uses += 1;
@@ -50,7 +50,7 @@ impl Cache {
 
     /// Keeps an answer. To make room, failures go first, and then the schemas that weren't used for
     /// the longest time.
-    pub(super) fn insert(&self, context: &str, name: SchemaName, answer: CachedAnswer) {
+    pub(super) fn insert(&self, context: &str, name: Name, answer: CachedAnswer) {
         let key = (name, context.into());
         let bytes = answer.as_ref().map_or(0, |schema| schema.bytes());
         let entries = &mut *self.entries();
@@ -70,7 +70,7 @@ impl Cache {
     }
 
     /// Lets the next record ask again for a schema that the registry didn't give.
-    pub fn forget(&self, context: &str, name: SchemaName) {
+    pub fn forget(&self, context: &str, name: Name) {
         self.entries().remove(&(name, context.into()));
     }
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use hutong_schema::registry::subject;
-use hutong_schema::wire::{self, SchemaName};
+use hutong_schema::wire::{self, Name};
 use hutong_schema::{Format, Mismatch, Policy, Schema};
 
 /// The text of a schema, and where the schemas are that it uses.
@@ -121,9 +121,9 @@ impl fmt::Display for Which {
 }
 
 /// A schema's id as a number, or its GUID with dashes.
-pub fn name_in_words(name: SchemaName) -> String {
+pub fn name_in_words(name: Name) -> String {
     match name {
-        SchemaName::Id(id) => id.to_string(),
-        SchemaName::Guid(bytes) => Uuid::from_bytes(bytes).to_string(),
+        Name::Id(id) => id.to_string(),
+        Name::Guid(bytes) => Uuid::from_bytes(bytes).to_string(),
     }
 }

@@ -27,5 +27,5 @@ pub use decoder::{Decoded, Decoder, Json, field_of, named_in};
 pub use documents::{Compatibility, Document, Reference, Version, Which, name_in_words};
 pub use http::Http;
 pub use registry::Registry;
-pub use source::{RegistryFailure, RegistrySource, in_path, read_answer};
+pub use source::{Failure, RegistrySource, in_path, read_answer};
 pub use subjects::Subjects;

@@ -8,14 +8,14 @@ use serde::de::DeserializeOwned;
 
 use super::documents::{Compatibility, Document, Reference, Version, Which, name_in_words};
 use super::limits::REGISTRY_PAGE_VERSIONS;
-use super::source::{RegistryFailure, RegistrySource, in_path, read_answer};
+use super::source::{Failure, RegistrySource, in_path, read_answer};
 use hutong_protocol::model::text::printable;
 use hutong_schema::limits::{SCHEMA_BYTES_MAX, SCHEMA_REFERENCES_MAX};
 use hutong_schema::registry::subject;
-use hutong_schema::wire::SchemaName;
+use hutong_schema::wire::Name;
 use hutong_schema::{Format, Invalid, Policy, Referenced, Schema};
 
-type RegistryResult<T> = std::result::Result<T, RegistryFailure>;
+type RegistryResult<T> = std::result::Result<T, Failure>;
 
 /// A registry to read from. Each method fails with the first request that fails.
 #[derive(Clone, Copy)]
@@ -113,7 +113,7 @@ impl<'a> Registry<'a> {
     }
 
     /// The schema that an id or a GUID names.
-    pub fn by_name(&self, name: SchemaName) -> RegistryResult<Document> {
+    pub fn by_name(&self, name: Name) -> RegistryResult<Document> {
         self.get(&path_of(name))
     }
 
@@ -146,9 +146,7 @@ impl<'a> Registry<'a> {
         let level = match config.compatibility_level {
             Some(level) => level,
             None => self.get::<Config>("/config")?.compatibility_level.ok_or_else(|| {
-                RegistryFailure::Unusable(
-                    "the registry names no compatibility level: check its URL".into(),
-                )
+                Failure::Unusable("the registry names no compatibility level: check its URL".into())
             })?,
         };
         let is_lenient = config.compatibility_policy.is_some_and(|policy| policy == "LENIENT");
@@ -161,7 +159,7 @@ impl<'a> Registry<'a> {
     }
 
     /// The schema with which to decode the records that name this id or GUID.
-    pub(super) fn schema(&self, context: &str, name: SchemaName) -> RegistryResult<Schema> {
+    pub(super) fn schema(&self, context: &str, name: Name) -> RegistryResult<Schema> {
         let until = self.deadline();
         let query = match subject::join(context, "") {
             prefix if prefix.is_empty() => String::new(),
@@ -184,7 +182,7 @@ impl<'a> Registry<'a> {
         walk.fetch(&document.references)?;
         let referenced = walk.fetched.iter().map(|(name, text)| Referenced { name, text });
         Schema::parse(document.format, &document.text, &Vec::from_iter(referenced))
-            .map_err(|Invalid(why)| RegistryFailure::Unusable(printable(&why)))
+            .map_err(|Invalid(why)| Failure::Unusable(printable(&why)))
     }
 }
 
@@ -208,7 +206,7 @@ impl ReferenceWalk<'_> {
             }
             self.seen.push(name.clone());
             if self.seen.len() > SCHEMA_REFERENCES_MAX || self.bytes > SCHEMA_BYTES_MAX {
-                return Err(RegistryFailure::Unusable(format!(
+                return Err(Failure::Unusable(format!(
                     "the schema has more than {SCHEMA_REFERENCES_MAX} references, or more than \
                      {} MiB with them: make it smaller",
                     SCHEMA_BYTES_MAX >> 20
@@ -228,8 +226,8 @@ impl ReferenceWalk<'_> {
     }
 }
 
-fn path_of(name: SchemaName) -> String {
-    let kind = if matches!(name, SchemaName::Id(_)) { "ids" } else { "guids" };
+fn path_of(name: Name) -> String {
+    let kind = if matches!(name, Name::Id(_)) { "ids" } else { "guids" };
     format!("/schemas/{kind}/{}", name_in_words(name))
 }
 

@@ -25,7 +25,7 @@ pub trait RegistrySource {
 
 /// Why a registry hasn't given what was asked for, or why that is of no use.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum RegistryFailure {
+pub enum Failure {
     /// There is no answer.
     #[error("{0}")]
     Unreachable(String),
@@ -37,24 +37,20 @@ pub enum RegistryFailure {
     Unusable(String),
 }
 
-impl RegistryFailure {
+impl Failure {
     /// Whether the registry says that it has no such subject, version, schema or setting.
     pub fn is_not_found(&self) -> bool {
-        matches!(self, RegistryFailure::Refused { status: 404, .. })
+        matches!(self, Failure::Refused { status: 404, .. })
     }
 
     /// Whether the registry has refused the login, or the login lacks a right.
     pub fn is_denied(&self) -> bool {
-        matches!(self, RegistryFailure::Refused { status: 401 | 403, .. })
+        matches!(self, Failure::Refused { status: 401 | 403, .. })
     }
 
     /// Whether the same request may succeed later.
     pub fn may_pass(&self) -> bool {
-        matches!(
-            self,
-            RegistryFailure::Unreachable(_)
-                | RegistryFailure::Refused { status: 408 | 429 | 500.., .. }
-        )
+        matches!(self, Failure::Unreachable(_) | Failure::Refused { status: 408 | 429 | 500.., .. })
     }
 }
 
@@ -71,8 +67,8 @@ struct RefusalBody {
 /// There is no answer, it is a refusal, or it isn't a `T`.
 pub fn read_answer<T: DeserializeOwned>(
     answer: Result<(u16, Vec<u8>), String>,
-) -> Result<T, RegistryFailure> {
-    let (status, body) = answer.map_err(RegistryFailure::Unreachable)?;
+) -> Result<T, Failure> {
+    let (status, body) = answer.map_err(Failure::Unreachable)?;
     let shortened = |text: &str| printable(&format!("{text:.REGISTRY_MESSAGE_CHARS_MAX$}"));
     if !(200..300).contains(&status) {
         let refusal: RefusalBody = serde_json::from_slice(&body).unwrap_or_default();
@@ -80,14 +76,12 @@ pub fn read_answer<T: DeserializeOwned>(
         let message = refusal.message.as_deref().or(reason).unwrap_or("refused");
         let message = shortened(message.replace(char::is_whitespace, " ").trim_end_matches('.'));
         let code = refusal.error_code.unwrap_or(status.into());
-        return Err(RegistryFailure::Refused { status, code, message });
+        return Err(Failure::Refused { status, code, message });
     }
     let body: &[u8] = if body.is_empty() { b"null" } else { &body };
     serde_json::from_slice(body).map_err(|error| {
         let why = shortened(&error.to_string());
-        RegistryFailure::Unusable(format!(
-            "the answer isn't a schema registry's ({why}): check its URL"
-        ))
+        Failure::Unusable(format!("the answer isn't a schema registry's ({why}): check its URL"))
     })
 }
 

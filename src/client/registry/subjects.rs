@@ -7,7 +7,7 @@ use crate::settings::value_of;
 use crate::topic::settings::{SettingsByTopic, settings_without_defaults};
 use hutong_protocol::model::schemas::{KEY_SUBJECT, VALUE_SUBJECT};
 use hutong_schema::registry::subject;
-use hutong_schema::wire::RecordPart;
+use hutong_schema::wire::Part;
 
 /// The subjects that a topic's settings name, or else `TOPIC-key` and `TOPIC-value`.
 pub struct Subjects {
@@ -37,15 +37,15 @@ impl Subjects {
     }
 
     /// The subject of keys, or that of values.
-    pub fn name(&self, part: RecordPart) -> &str {
+    pub fn name(&self, part: Part) -> &str {
         match part {
-            RecordPart::Key => &self.key,
-            RecordPart::Value => &self.value,
+            Part::Key => &self.key,
+            Part::Value => &self.value,
         }
     }
 
     /// The context whose ids this part of the records names.
-    pub fn context(&self, part: RecordPart) -> &str {
+    pub fn context(&self, part: Part) -> &str {
         subject::split(self.name(part)).0
     }
 }

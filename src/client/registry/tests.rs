@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::limits::{REGISTRY_MISSES_MAX, SCHEMA_CACHE_ENTRIES_MAX};
-use super::{Cache, Decoder, Registry, RegistryFailure, RegistrySource, Which, diff, read_answer};
+use super::{Cache, Decoder, Failure, Registry, RegistrySource, Which, diff, read_answer};
 use crate::records::Record;
 use hutong_schema::limits::SCHEMA_REFERENCES_MAX;
-use hutong_schema::wire::{self, RecordPart};
+use hutong_schema::wire::{self, Part};
 
 /// A registry that knows the answers to some paths, and notes what it is asked.
 #[derive(Default)]
@@ -52,7 +52,7 @@ impl Table {
 fn decoded(decoder: &Decoder<'_>, value: &[u8]) -> Option<Result<String, String>> {
     let headers = Default::default();
     let record = Record { offset: 0, timestamp: 0, key: None, value: Some(value), headers };
-    let json = decoder.decode(".", RecordPart::Value, &record)?.json;
+    let json = decoder.decode(".", Part::Value, &record)?.json;
     Some(json.map(|json| String::from_utf8(json.text).unwrap()).map_err(|why| why.to_string()))
 }
 
@@ -133,7 +133,7 @@ fn answers_of_other_servers_become_one_harmless_line() {
     assert_eq!(proxy.to_string(), "Bad Gateway (error 502 of the registry)");
     let odd = read(422, r#"{"error_code":42201,"message":"a\nb\u001b."}"#);
     assert_eq!(odd.to_string(), "a b? (error 42201 of the registry)");
-    assert!(matches!(read(200, "<html>"), RegistryFailure::Unusable(_)));
+    assert!(matches!(read(200, "<html>"), Failure::Unusable(_)));
 }
 
 #[test]

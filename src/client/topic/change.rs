@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::cluster::{Cluster, text, topic};
 use crate::connection::check;
-use crate::records::leaders::PartitionLeaders;
+use crate::records::leaders::Leaders;
 use crate::settings::{self, Of};
 use hutong_protocol::kafka::trash_fields::{Deletion, TopicFate};
 use hutong_protocol::model::ids::TopicId;
@@ -115,7 +115,7 @@ pub fn ask_for_partitions(
 /// Deletes the records before these offsets, partition by partition. Each partition that is done
 /// is removed from `left`, so that a caller can try the others again.
 pub fn trim(cluster: &mut Cluster, name: &str, left: &mut BTreeMap<i32, i64>) -> Result<()> {
-    let leaders = PartitionLeaders::ask(cluster, name, false)?;
+    let leaders = Leaders::ask(cluster, name, false)?;
     let mut by_leader = BTreeMap::<_, Vec<_>>::new();
     for (&number, &start) in &*left {
         let partition = DeleteRecordsPartition::default().with_partition_index(number);

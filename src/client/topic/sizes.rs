@@ -7,7 +7,7 @@ use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsPartiti
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{DescribeLogDirsRequest, TopicName};
 
-use super::super::cluster::{Cluster, PartitionName};
+use super::super::cluster::{Cluster, Key};
 use super::offsets::{Offsets, by_leader};
 use crate::connection::many::in_requests;
 use crate::connection::{ClientError, Connection};
@@ -16,7 +16,7 @@ use hutong_protocol::kafka::bucket_fields::TieredSize;
 /// The sizes of partitions, as far as their leaders have reported them.
 #[derive(Debug, Default)]
 pub struct Sizes {
-    known: BTreeMap<PartitionName, Size>,
+    known: BTreeMap<Key, Size>,
     /// Why sizes are missing, if a leader can't be reached.
     pub unreached: Option<String>,
     /// Why sizes are missing, if a leader was reached and the request has failed.
@@ -92,7 +92,7 @@ impl Sizes {
     }
 
     /// Asks a leader for the sizes of its partitions.
-    fn add(&mut self, leader: &mut Connection, keys: &[PartitionName]) -> Result<(), ClientError> {
+    fn add(&mut self, leader: &mut Connection, keys: &[Key]) -> Result<(), ClientError> {
         for some in in_requests(keys) {
             let asked = some.chunk_by(|(left, _), (right, _)| left == right).map(|of_topic| {
                 let (name, _) = &of_topic[0];

@@ -8,10 +8,10 @@ use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::{DescribeProducersRequest, ListTransactionsRequest};
 
 use super::ids::{self, OPEN_STATES};
-use crate::cluster::{Cluster, PartitionName, text, topic};
+use crate::cluster::{Cluster, Key, text, topic};
 use crate::connection::{check, code_of};
 use crate::group::coordinator::retry_while;
-use crate::records::leaders::PartitionLeaders;
+use crate::records::leaders::Leaders;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The most partitions in one DescribeProducers request, whose response lists all producers of
@@ -43,7 +43,7 @@ fn ask_leaders(
     name: &str,
     partitions: &[i32],
 ) -> Result<Vec<OpenTransaction>> {
-    let leaders = PartitionLeaders::find(cluster, name, false)?
+    let leaders = Leaders::find(cluster, name, false)?
         .context("the topic doesn't exist; 'hutong topic list' shows those that do")?;
     let all: Vec<i32> = (0..leaders.count()).collect();
     let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
@@ -87,8 +87,8 @@ fn ask_leader(
 /// The ids of the oldest open transactions in these partitions, as far as the user may know them.
 pub fn holders<'a>(
     cluster: &mut Cluster,
-    keys: impl Iterator<Item = &'a PartitionName>,
-) -> BTreeMap<PartitionName, String> {
+    keys: impl Iterator<Item = &'a Key>,
+) -> BTreeMap<Key, String> {
     let mut by_topic = BTreeMap::<_, Vec<_>>::new();
     keys.for_each(|(name, number)| by_topic.entry(name).or_default().push(*number));
     let mut producers = BTreeMap::new();

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::classic::{Caller, ClassicAnswer, ClassicContext};
+use super::classic::{Answer, Caller, Context};
 use super::live::Coordinator;
 use super::modern::member::JOIN_EPOCH;
 use super::modern::{
@@ -10,7 +10,7 @@ use super::modern::{
     ModernRecord,
 };
 use super::outbox::GroupFollowUp;
-use super::record::GroupRecord;
+use super::record::Record;
 use super::registry::LiveGroup;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::time::Time;
@@ -20,7 +20,7 @@ impl Coordinator {
     /// leaves. The answer waits until its records and all earlier records of the group are applied.
     pub(crate) fn consumer_heartbeat(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         env: &Env<'_>,
         caller: Caller,
         group: &str,
@@ -32,9 +32,9 @@ impl Coordinator {
         };
         let CallOutcome { records, answer } = match beaten {
             Ok(outcome) => outcome,
-            Err(error) => return self.outbox.answer(caller, ClassicAnswer::Heartbeat(Err(error))),
+            Err(error) => return self.outbox.answer(caller, Answer::Heartbeat(Err(error))),
         };
-        let answer = ClassicAnswer::Heartbeat(answer);
+        let answer = Answer::Heartbeat(answer);
         let went = records.iter().any(|r| matches!(r, ModernRecord::MemberGone { .. }));
         if !(went && self.downgrade(context, env, group, Some((caller, answer.clone())))) {
             self.carry(group, records, caller, answer);
@@ -46,7 +46,7 @@ impl Coordinator {
     /// request.
     fn beat(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         env: &Env<'_>,
         id: &str,
         request: &Heartbeat<'_>,
@@ -75,7 +75,7 @@ impl Coordinator {
     /// If the member can't join. Then nothing has changed.
     fn begin(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         env: &Env<'_>,
         id: &str,
         request: &Heartbeat<'_>,
@@ -110,7 +110,7 @@ impl Coordinator {
         id: &str,
         records: Vec<ModernRecord>,
         caller: Caller,
-        answer: ClassicAnswer,
+        answer: Answer,
     ) {
         if !records.is_empty() {
             return self.append(id, records, GroupFollowUp::Answer(caller, answer));
@@ -124,14 +124,14 @@ impl Coordinator {
     }
 
     fn append(&mut self, id: &str, records: Vec<ModernRecord>, then: GroupFollowUp) {
-        let record = GroupRecord::Modern { group: id.to_owned(), records };
+        let record = Record::Modern { group: id.to_owned(), records };
         let number = self.outbox.propose(record, then);
         self.groups.recorded(id, number);
         self.groups.finish_event(id);
     }
 
     /// Runs the timers that are due in the consumer groups of both protocols.
-    pub fn expire(&mut self, context: ClassicContext<'_>, env: &Env<'_>) {
+    pub fn expire(&mut self, context: Context<'_>, env: &Env<'_>) {
         while let Some(id) = self.groups.next_due(env.now) {
             let Some(LiveGroup::Modern(group)) = self.groups.get_mut(&id) else {
                 self.classic().expire(context, &id);
@@ -153,7 +153,7 @@ impl Coordinator {
     /// their partitions, and can't commit until they have joined again.
     pub(crate) fn fence(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         env: &Env<'_>,
         id: &str,
         members: &[Rc<str>],

@@ -1,8 +1,6 @@
 //! The requests of members of the classic protocol, whichever protocol their group uses.
 
-use super::classic::{
-    Caller, ClassicAnswer, ClassicContext, ClassicRefusal, Join, Joined, MemberRef, Sync, Synced,
-};
+use super::classic::{Answer, Caller, Context, Fault, Join, Joined, MemberRef, Sync, Synced};
 use super::live::Coordinator;
 use super::modern::{CallOutcome, ClassicJoin, ConsumerGroup, Env, embedded};
 use super::record::as_millis;
@@ -14,7 +12,7 @@ const GROUP_NOT_FOUND_FROM: i16 = 9;
 
 impl Coordinator {
     /// Handles JoinGroup: a member joins, for the first time or again.
-    pub fn join(&mut self, context: ClassicContext<'_>, env: &Env<'_>, join: Join) {
+    pub fn join(&mut self, context: Context<'_>, env: &Env<'_>, join: Join) {
         match self.mixed(&join.group) {
             Some(_) => self.join_mixed(context, env, &join),
             // Not a mixed group. A group of the new protocol without members also comes here, and
@@ -24,7 +22,7 @@ impl Coordinator {
     }
 
     /// Handles SyncGroup: a member asks for its assignment.
-    pub fn sync(&mut self, context: ClassicContext<'_>, env: &Env<'_>, sync: Sync) {
+    pub fn sync(&mut self, context: Context<'_>, env: &Env<'_>, sync: Sync) {
         let Some(group) = self.mixed(&sync.member.group) else {
             return self.classic().sync(context, sync);
         };
@@ -33,9 +31,9 @@ impl Coordinator {
         let instance = member.instance_id.as_deref();
         let CallOutcome { records, answer } =
             group.classic_sync(&member.member_id, instance, member.generation, env);
-        let answer = answer.map_err(ClassicRefusal::from).and_then(|assigned| {
+        let answer = answer.map_err(Fault::from).and_then(|assigned| {
             if sync.protocol_type.as_deref().is_some_and(|theirs| theirs != embedded::CONSUMER) {
-                return Err(ClassicRefusal::InconsistentProtocol);
+                return Err(Fault::InconsistentProtocol);
             }
             let member = group.state().members().get(member.member_id.as_str());
             let classic = member.and_then(|member| member.profile.classic.as_ref());
@@ -49,7 +47,7 @@ impl Coordinator {
                 assignment: embedded::to_assignment(version, &assigned, env.topics),
             })
         });
-        self.carry(&member.group, records, caller, ClassicAnswer::Sync(answer));
+        self.carry(&member.group, records, caller, Answer::Sync(answer));
     }
 
     /// A member of a consumer group reports that it is alive. The answer needn't wait for any
@@ -59,26 +57,26 @@ impl Coordinator {
     /// The fault tells the member to join again, or to join as a new member.
     pub fn heartbeat(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         env: &Env<'_>,
         member: &MemberRef,
-    ) -> Result<(), ClassicRefusal> {
+    ) -> Result<(), Fault> {
         let group = match self.groups.get_mut(&member.group) {
             Some(LiveGroup::Classic(group)) => return group.heartbeat(context.now.time, member),
             Some(LiveGroup::Modern(group)) => group,
-            None => return Err(ClassicRefusal::UnknownMember),
+            None => return Err(Fault::UnknownMember),
         };
         let instance = member.instance_id.as_deref();
         let outcome = group.classic_heartbeat(&member.member_id, instance, member.generation, env);
         self.groups.finish_event(&member.group);
-        outcome.answer.map_err(ClassicRefusal::from)
+        outcome.answer.map_err(Fault::from)
     }
 
     /// Members leave. Each is named by its id and instance id. A classic group answers at once, and
     /// a group of the new protocol once the departure is recorded.
     pub fn leave(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         env: &Env<'_>,
         caller: Caller,
         group: &str,
@@ -89,12 +87,11 @@ impl Coordinator {
                 self.classic().leave(context, group, member_id, *instance_id)
             });
             let left = left.collect();
-            return self.outbox.answer(caller, ClassicAnswer::Left(left));
+            return self.outbox.answer(caller, Answer::Left(left));
         };
         let CallOutcome { records, answer } = live.classic_leave(leaving, env);
-        let left =
-            answer.into_iter().map(|left| left.map(drop).map_err(ClassicRefusal::from)).collect();
-        self.carry(group, records, caller, ClassicAnswer::Left(left));
+        let left = answer.into_iter().map(|left| left.map(drop).map_err(Fault::from)).collect();
+        self.carry(group, records, caller, Answer::Left(left));
     }
 
     /// Whether a request of this version may commit offsets for this member of a consumer group, or
@@ -104,10 +101,10 @@ impl Coordinator {
     /// The reason why the member may not commit offsets.
     pub fn may_commit(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         member: &MemberRef,
         version: i16,
-    ) -> Result<(), ClassicRefusal> {
+    ) -> Result<(), Fault> {
         match self.groups.get_mut(&member.group) {
             Some(LiveGroup::Classic(group)) => return group.may_commit(context.now.time, member),
             Some(LiveGroup::Modern(group)) if !group.state().members().is_empty() => {
@@ -120,9 +117,9 @@ impl Coordinator {
         // Anybody may commit offsets for a group without members.
         match context.store.group(&member.group) {
             _ if member.generation < 0 => Ok(()),
-            Some(_) => Err(ClassicRefusal::UnknownMember),
-            None if version >= GROUP_NOT_FOUND_FROM => Err(ClassicRefusal::NoSuchGroup),
-            None => Err(ClassicRefusal::IllegalGeneration),
+            Some(_) => Err(Fault::UnknownMember),
+            None if version >= GROUP_NOT_FOUND_FROM => Err(Fault::NoSuchGroup),
+            None => Err(Fault::IllegalGeneration),
         }
     }
 
@@ -135,25 +132,24 @@ impl Coordinator {
         }
     }
 
-    fn join_mixed(&mut self, context: ClassicContext<'_>, env: &Env<'_>, join: &Join) {
+    fn join_mixed(&mut self, context: Context<'_>, env: &Env<'_>, join: &Join) {
         let id = join.group.as_str();
         let caller = join.caller;
-        let refused = |fault| ClassicAnswer::Join(Joined::refused(fault, join.member_id.clone()));
+        let refused = |fault| Answer::Join(Joined::refused(fault, join.member_id.clone()));
         let bounds = context.settings.session_timeout_min..=context.settings.session_timeout_max;
         if !bounds.contains(&join.session_timeout) {
-            return self.outbox.answer(caller, refused(ClassicRefusal::InvalidSessionTimeout));
+            return self.outbox.answer(caller, refused(Fault::InvalidSessionTimeout));
         }
         if join.member_id.is_empty() && join.instance_id.is_none() && join.takes_id_first {
-            let refused =
-                Joined::refused(ClassicRefusal::MemberIdRequired, join.new_member_id.clone());
-            return self.outbox.answer(caller, ClassicAnswer::Join(refused));
+            let refused = Joined::refused(Fault::MemberIdRequired, join.new_member_id.clone());
+            return self.outbox.answer(caller, Answer::Join(refused));
         }
         if !self.has_room_for(context, join) {
-            return self.outbox.answer(caller, refused(ClassicRefusal::GroupFull));
+            return self.outbox.answer(caller, refused(Fault::GroupFull));
         }
         let Some(group) = self.mixed(id) else { return };
         let outcome = group.ask(id, env, |group| ask_to_join(group, join, env));
-        let answer = outcome.answer.map_or_else(|error| refused(error.into()), ClassicAnswer::Join);
+        let answer = outcome.answer.map_or_else(|error| refused(error.into()), Answer::Join);
         // The last member of the new protocol may have returned as a classic one.
         let changed = !outcome.records.is_empty();
         if !(changed && self.downgrade(context, env, id, Some((caller, answer.clone())))) {

@@ -7,14 +7,12 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use super::classic::{
-    Caller, Classic, ClassicAnswer, ClassicContext, ClassicGroup, ClassicRefusal,
-};
+use super::classic::{Answer, Caller, Classic, ClassicGroup, Context, Fault};
 use super::modern::{ConsumerGroup, Env, ModernSettings};
 use super::outbox::{Assigned, GroupFollowUp, GroupOutbox};
-use super::record::{CommittedOffset, GroupRecord};
+use super::record::{CommittedOffset, Record};
 use super::registry::{LiveGroup, Registry};
-use super::store::{GroupStore, StoredMembers};
+use super::store::{Store, StoredMembers};
 use crate::replicated::Batch;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::ids::{FirstKey, PartitionKey};
@@ -47,7 +45,7 @@ impl Coordinator {
     /// Continues with the state that the last leader recorded. `settings_of` tells the settings of
     /// each group.
     pub fn recover(
-        store: &GroupStore,
+        store: &Store,
         env: &Env<'_>,
         settings_of: impl Fn(&str) -> ModernSettings,
     ) -> Coordinator {
@@ -106,7 +104,7 @@ impl Coordinator {
     }
 
     /// Asks the members of a classic group to join again, so that they assign anew.
-    pub(crate) fn reassign(&mut self, context: ClassicContext<'_>, id: &str) {
+    pub(crate) fn reassign(&mut self, context: Context<'_>, id: &str) {
         self.classic().reassign(context, id);
     }
 
@@ -122,41 +120,36 @@ impl Coordinator {
     /// If the group is new and there are too many groups already.
     pub fn commit(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         caller: Caller,
         group: String,
         offsets: Vec<(FirstKey, CommittedOffset)>,
-    ) -> Result<(), ClassicRefusal> {
+    ) -> Result<(), Fault> {
         self.check_count(context, &group)?;
-        self.propose(GroupRecord::OffsetsCommitted { group, offsets }, caller);
+        self.propose(Record::OffsetsCommitted { group, offsets }, caller);
         Ok(())
     }
 
     /// Commits an offset that a group already has, with a new time.
     pub(crate) fn repeat_commit(&mut self, group: &str, offset: (FirstKey, CommittedOffset)) {
-        let record =
-            GroupRecord::OffsetsCommitted { group: group.to_owned(), offsets: vec![offset] };
+        let record = Record::OffsetsCommitted { group: group.to_owned(), offsets: vec![offset] };
         self.outbox.propose(record, GroupFollowUp::Nothing);
     }
 
     /// Refuses a new group if there are too many already.
-    pub(super) fn check_count(
-        &self,
-        context: ClassicContext<'_>,
-        group: &str,
-    ) -> Result<(), ClassicRefusal> {
+    pub(super) fn check_count(&self, context: Context<'_>, group: &str) -> Result<(), Fault> {
         if self.groups.get(group).is_none()
             && context.store.group(group).is_none()
             && context.store.len() >= CONSUMER_GROUPS_MAX
         {
-            return Err(ClassicRefusal::TooManyGroups);
+            return Err(Fault::TooManyGroups);
         }
         Ok(())
     }
 
     /// Deletes offsets. The caller is answered once that is recorded.
     pub fn delete_offsets(&mut self, caller: Caller, group: String, keys: Vec<FirstKey>) {
-        self.propose(GroupRecord::OffsetsDeleted { group, partitions: keys }, caller);
+        self.propose(Record::OffsetsDeleted { group, partitions: keys }, caller);
     }
 
     /// Deletes a group without members. The caller is answered once that is recorded.
@@ -165,30 +158,30 @@ impl Coordinator {
     /// If the group has members or staged offsets, or doesn't exist.
     pub(crate) fn delete_group(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         caller: Caller,
         group: String,
-    ) -> Result<(), ClassicRefusal> {
+    ) -> Result<(), Fault> {
         if context.store.group(&group).is_some_and(|stored| !stored.staged.is_empty()) {
-            return Err(ClassicRefusal::NotEmpty);
+            return Err(Fault::NotEmpty);
         }
         match self.groups.get(&group) {
             // Ids that were given to clients but never used don't count.
             Some(LiveGroup::Classic(live)) if live.members().is_empty() => {}
-            Some(live) if !live.is_empty() => return Err(ClassicRefusal::NotEmpty),
+            Some(live) if !live.is_empty() => return Err(Fault::NotEmpty),
             None if context.store.group(&group).is_none() => {
-                return Err(ClassicRefusal::NoSuchGroup);
+                return Err(Fault::NoSuchGroup);
             }
             _ => {}
         }
-        let number = self.propose(GroupRecord::GroupDeleted { group: group.clone() }, caller);
+        let number = self.propose(Record::GroupDeleted { group: group.clone() }, caller);
         self.groups.delete(&group, number);
         Ok(())
     }
 
     /// Records that offsets of a group have expired. If nothing else is left of the group, the
     /// record deletes the group, too. Returns false if the expiry has to wait for a later check.
-    pub(crate) fn expire_offsets(&mut self, record: GroupRecord) -> bool {
+    pub(crate) fn expire_offsets(&mut self, record: Record) -> bool {
         // Whether this record deletes a group without members is only known when it is applied. The
         // leader's working state of such a group can't match both results. So wait for a later
         // check, when the group's last record is applied and its working state is gone. If a member
@@ -209,7 +202,7 @@ impl Coordinator {
     /// Records that a group has begun to read topics, if there are any.
     pub(crate) fn begin_topics(&mut self, group: &str, topics: Vec<(FirstKey, i32)>) {
         if !topics.is_empty() {
-            let record = GroupRecord::TopicsBegun { group: group.to_owned(), topics };
+            let record = Record::TopicsBegun { group: group.to_owned(), topics };
             self.outbox.propose(record, GroupFollowUp::Nothing);
         }
     }
@@ -217,17 +210,17 @@ impl Coordinator {
     /// Records that a group no longer reads topics or new partitions, if there are any.
     pub(crate) fn end_topics(&mut self, group: &str, topics: Vec<(FirstKey, Option<i32>)>) {
         if !topics.is_empty() {
-            let record = GroupRecord::TopicsEnded { group: group.to_owned(), topics };
+            let record = Record::TopicsEnded { group: group.to_owned(), topics };
             self.outbox.propose(record, GroupFollowUp::Nothing);
         }
     }
 
-    fn propose(&mut self, record: GroupRecord, caller: Caller) -> u64 {
-        self.outbox.propose(record, GroupFollowUp::Answer(caller, ClassicAnswer::Done))
+    fn propose(&mut self, record: Record, caller: Caller) -> u64 {
+        self.outbox.propose(record, GroupFollowUp::Answer(caller, Answer::Done))
     }
 
     /// The answers that were produced since the last call.
-    pub(crate) fn take_answers(&mut self) -> Vec<(Caller, ClassicAnswer)> {
+    pub(crate) fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
         self.outbox.take_answers()
     }
 
@@ -238,7 +231,7 @@ impl Coordinator {
 
     /// Notes that `batch` and all earlier batches are applied, and releases the answers and
     /// assignments that waited for them.
-    pub fn applied(&mut self, context: ClassicContext<'_>, batch: u64) {
+    pub fn applied(&mut self, context: Context<'_>, batch: u64) {
         self.groups.applied(batch);
         while let Some(Assigned(group)) = self.outbox.next_step(batch) {
             self.classic().assigned(context, &group);
@@ -257,6 +250,6 @@ impl Coordinator {
 
     /// Answers the caller once all decisions so far are applied.
     pub(crate) fn answer_when_drained(&mut self, caller: Caller) {
-        self.outbox.answer_after_last(caller, ClassicAnswer::Done);
+        self.outbox.answer_after_last(caller, Answer::Done);
     }
 }

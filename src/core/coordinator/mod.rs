@@ -1,7 +1,7 @@
 //! Consumer groups: their members, who reads which partition, and the committed offsets.
 //!
 //! Consumer groups are a replicated state machine ([`crate::replicated`]). Every replica has the
-//! [`GroupStore`]. The leader also has a [`Coordinator`], with the waiting requests and the
+//! [`Store`]. The leader also has a [`Coordinator`], with the waiting requests and the
 //! deadlines. In this module, "group" alone means a consumer group. "The new protocol" is that of
 //! KIP-848.
 //!
@@ -22,7 +22,7 @@
 //! - `room`: limits how much memory all consumer groups may take
 //!
 //! These modules take events and the time. They know a request only by its number, and hand out
-//! [`GroupRecord`]s to be appended. An answer that depends on a record is given once the record is
+//! [`Record`]s to be appended. An answer that depends on a record is given once the record is
 //! applied.
 //!
 //! Nothing here does I/O, reads a clock, draws a random number or iterates over a hash map.
@@ -45,6 +45,6 @@ mod tests;
 
 pub use hutong_protocol::model::codec::DecodeError;
 pub use live::Coordinator;
-pub use record::{ClassicMember, ClassicState, CommittedOffset, GroupRecord};
+pub use record::{ClassicMember, ClassicState, CommittedOffset, Record};
 pub use registry::LiveGroup;
-pub use store::{GroupStore, StoredGroup, StoredMembers};
+pub use store::{Store, StoredGroup, StoredMembers};

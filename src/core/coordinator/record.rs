@@ -40,7 +40,7 @@ const FORMAT_VERSION: u8 = 1;
 
 /// One change of the committed state of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GroupRecord {
+pub enum Record {
     /// The group has committed offsets.
     OffsetsCommitted {
         /// The consumer group.
@@ -168,48 +168,48 @@ pub struct ClassicMember {
     pub assignment: Bytes,
 }
 
-impl GroupRecord {
+impl Record {
     /// The consumer group of this record.
     pub fn group(&self) -> &str {
         match self {
-            GroupRecord::OffsetsCommitted { group, .. }
-            | GroupRecord::OffsetsStaged { group, .. }
-            | GroupRecord::OffsetsDeleted { group, .. }
-            | GroupRecord::OffsetsExpired { group, .. }
-            | GroupRecord::TopicsBegun { group, .. }
-            | GroupRecord::TopicsEnded { group, .. }
-            | GroupRecord::Classic { group, .. }
-            | GroupRecord::GroupDeleted { group }
-            | GroupRecord::Modern { group, .. } => group,
+            Record::OffsetsCommitted { group, .. }
+            | Record::OffsetsStaged { group, .. }
+            | Record::OffsetsDeleted { group, .. }
+            | Record::OffsetsExpired { group, .. }
+            | Record::TopicsBegun { group, .. }
+            | Record::TopicsEnded { group, .. }
+            | Record::Classic { group, .. }
+            | Record::GroupDeleted { group }
+            | Record::Modern { group, .. } => group,
         }
     }
 
     /// A readable name for the kind of record.
     pub fn name(&self) -> &'static str {
         match self {
-            GroupRecord::OffsetsCommitted { .. } => "offsets committed",
-            GroupRecord::OffsetsStaged { .. } => "offsets staged",
-            GroupRecord::OffsetsDeleted { .. } => "offsets deleted",
-            GroupRecord::OffsetsExpired { .. } => "offsets expired",
-            GroupRecord::TopicsBegun { .. } => "topics begun",
-            GroupRecord::TopicsEnded { .. } => "topics ended",
-            GroupRecord::Classic { .. } => "classic state",
-            GroupRecord::GroupDeleted { .. } => "group deleted",
-            GroupRecord::Modern { .. } => "members changed",
+            Record::OffsetsCommitted { .. } => "offsets committed",
+            Record::OffsetsStaged { .. } => "offsets staged",
+            Record::OffsetsDeleted { .. } => "offsets deleted",
+            Record::OffsetsExpired { .. } => "offsets expired",
+            Record::TopicsBegun { .. } => "topics begun",
+            Record::TopicsEnded { .. } => "topics ended",
+            Record::Classic { .. } => "classic state",
+            Record::GroupDeleted { .. } => "group deleted",
+            Record::Modern { .. } => "members changed",
         }
     }
 
     fn kind(&self) -> u8 {
         match self {
-            GroupRecord::OffsetsCommitted { .. } => 1,
-            GroupRecord::OffsetsDeleted { .. } => 2,
-            GroupRecord::Classic { .. } => 3,
-            GroupRecord::GroupDeleted { .. } => 4,
-            GroupRecord::OffsetsExpired { .. } => 5,
-            GroupRecord::Modern { .. } => 6,
-            GroupRecord::OffsetsStaged { .. } => 7,
-            GroupRecord::TopicsBegun { .. } => 8,
-            GroupRecord::TopicsEnded { .. } => 9,
+            Record::OffsetsCommitted { .. } => 1,
+            Record::OffsetsDeleted { .. } => 2,
+            Record::Classic { .. } => 3,
+            Record::GroupDeleted { .. } => 4,
+            Record::OffsetsExpired { .. } => 5,
+            Record::Modern { .. } => 6,
+            Record::OffsetsStaged { .. } => 7,
+            Record::TopicsBegun { .. } => 8,
+            Record::TopicsEnded { .. } => 9,
         }
     }
 
@@ -220,36 +220,30 @@ impl GroupRecord {
         out.extend([FORMAT_VERSION, self.kind()]);
         put_bytes(out, self.group().as_bytes());
         match self {
-            GroupRecord::OffsetsCommitted { offsets, .. } => put_offsets(out, offsets),
-            GroupRecord::OffsetsStaged { producer_id, number, offsets, .. } => {
+            Record::OffsetsCommitted { offsets, .. } => put_offsets(out, offsets),
+            Record::OffsetsStaged { producer_id, number, offsets, .. } => {
                 out.extend(producer_id.to_le_bytes());
                 out.extend(number.to_le_bytes());
                 put_offsets(out, offsets);
             }
-            GroupRecord::OffsetsDeleted { partitions, .. } => {
+            Record::OffsetsDeleted { partitions, .. } => {
                 put_list(out, partitions, |out, partition| out.extend(partition.0.to_le_bytes()));
             }
-            GroupRecord::OffsetsExpired { offsets, .. } => {
-                put_list(out, offsets, |out, (key, at)| {
-                    out.extend(key.0.to_le_bytes());
-                    out.extend(at.to_le_bytes());
-                })
-            }
-            GroupRecord::TopicsBegun { topics, .. } => {
-                put_list(out, topics, |out, (key, count)| {
-                    out.extend(key.0.to_le_bytes());
-                    out.extend(count.to_le_bytes());
-                })
-            }
-            GroupRecord::TopicsEnded { topics, .. } => {
-                put_list(out, topics, |out, (key, number)| {
-                    out.extend(key.0.to_le_bytes());
-                    put_option(out, *number, |out, number| out.extend(number.to_le_bytes()));
-                })
-            }
-            GroupRecord::Classic { state, .. } => state.encode(out),
-            GroupRecord::GroupDeleted { .. } => {}
-            GroupRecord::Modern { records, .. } => encode_batch(records, out),
+            Record::OffsetsExpired { offsets, .. } => put_list(out, offsets, |out, (key, at)| {
+                out.extend(key.0.to_le_bytes());
+                out.extend(at.to_le_bytes());
+            }),
+            Record::TopicsBegun { topics, .. } => put_list(out, topics, |out, (key, count)| {
+                out.extend(key.0.to_le_bytes());
+                out.extend(count.to_le_bytes());
+            }),
+            Record::TopicsEnded { topics, .. } => put_list(out, topics, |out, (key, number)| {
+                out.extend(key.0.to_le_bytes());
+                put_option(out, *number, |out, number| out.extend(number.to_le_bytes()));
+            }),
+            Record::Classic { state, .. } => state.encode(out),
+            Record::GroupDeleted { .. } => {}
+            Record::Modern { records, .. } => encode_batch(records, out),
         }
         let length = u32::try_from(out.len() - at - 4).expect("limits keep records small");
         out[at..at + 4].copy_from_slice(&length.to_le_bytes());
@@ -257,13 +251,11 @@ impl GroupRecord {
 
     /// The records in `bytes`, in order. It ends after the first one that can't be read, since
     /// nothing behind that can be trusted.
-    pub fn decode_all(
-        bytes: &[u8],
-    ) -> impl Iterator<Item = Result<GroupRecord, DecodeError>> + use<'_> {
-        read_all(bytes, GroupRecord::decode_next)
+    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> + use<'_> {
+        read_all(bytes, Record::decode_next)
     }
 
-    fn decode_next(reader: &mut Reader<'_>) -> Result<GroupRecord, DecodeError> {
+    fn decode_next(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
         let length = reader.u32()? as usize;
         let mut reader = Reader::new(reader.take(length)?);
         match reader.u8()? {
@@ -273,28 +265,28 @@ impl GroupRecord {
         let kind = reader.u8()?;
         let group = string(&mut reader)?;
         let record = match kind {
-            1 => GroupRecord::OffsetsCommitted {
+            1 => Record::OffsetsCommitted {
                 group,
                 offsets: read_list(&mut reader, usize::MAX, read_offset)?,
             },
             2 => {
                 let partitions =
                     read_list(&mut reader, usize::MAX, |reader| reader.u32().map(FirstKey))?;
-                GroupRecord::OffsetsDeleted { group, partitions }
+                Record::OffsetsDeleted { group, partitions }
             }
-            3 => GroupRecord::Classic { group, state: ClassicState::decode(&mut reader)? },
-            4 => GroupRecord::GroupDeleted { group },
+            3 => Record::Classic { group, state: ClassicState::decode(&mut reader)? },
+            4 => Record::GroupDeleted { group },
             5 => {
                 let offsets = read_list(&mut reader, usize::MAX, |reader| {
                     Ok((FirstKey(reader.u32()?), reader.i64()?))
                 })?;
-                GroupRecord::OffsetsExpired { group, offsets }
+                Record::OffsetsExpired { group, offsets }
             }
             6 => {
                 let records = decode_batch(std::mem::take(&mut reader.rest))?;
-                GroupRecord::Modern { group, records }
+                Record::Modern { group, records }
             }
-            7 => GroupRecord::OffsetsStaged {
+            7 => Record::OffsetsStaged {
                 group,
                 producer_id: reader.i64()?,
                 number: reader.u64()?,
@@ -304,13 +296,13 @@ impl GroupRecord {
                 let topics = read_list(&mut reader, usize::MAX, |reader| {
                     Ok((FirstKey(reader.u32()?), reader.i32()?))
                 })?;
-                GroupRecord::TopicsBegun { group, topics }
+                Record::TopicsBegun { group, topics }
             }
             9 => {
                 let topics = read_list(&mut reader, usize::MAX, |reader| {
                     Ok((FirstKey(reader.u32()?), reader.option(|reader| reader.i32())?))
                 })?;
-                GroupRecord::TopicsEnded { group, topics }
+                Record::TopicsEnded { group, topics }
             }
             tag => return Err(DecodeError::UnknownTag { what: "record", tag }),
         };

@@ -32,7 +32,7 @@ use rustc_hash::FxHashMap;
 
 use super::classic::ClassicGroup;
 use super::modern::ConsumerGroup;
-use super::store::GroupStore;
+use super::store::Store;
 use hutong_protocol::limits::{CONSUMER_GROUPS_MAX, GIVEN_MEMBER_IDS_MAX};
 use hutong_protocol::model::time::Time;
 
@@ -131,7 +131,7 @@ impl Registry {
     }
 
     /// Whether there are so many groups that no new one may be made.
-    pub fn is_full(&self, store: &GroupStore) -> bool {
+    pub fn is_full(&self, store: &Store) -> bool {
         // Groups that only exist because a client asked for a member id don't count.
         let joined = self.groups.len().saturating_sub(GIVEN_MEMBER_IDS_MAX);
         store.len().max(joined) >= CONSUMER_GROUPS_MAX

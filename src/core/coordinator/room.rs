@@ -4,13 +4,13 @@
 //! finds in the store. When there is too much, new members are refused. Existing members continue,
 //! and may take somewhat more for a while, since a rebalance can give them larger assignments.
 
-use super::classic::{ClassicContext, Join};
+use super::classic::{Context, Join};
 use super::live::Coordinator;
 use super::modern::{ErrorKind, GroupError, Heartbeat};
 
 /// Whether a member may join, or take more memory than before. New members are refused at half of
 /// the limit, which leaves the other half for existing members.
-pub(super) fn has_room(context: ClassicContext<'_>, is_new: bool) -> bool {
+pub(super) fn has_room(context: Context<'_>, is_new: bool) -> bool {
     context.held_bytes < context.settings.held_bytes_max / if is_new { 2 } else { 1 }
 }
 
@@ -23,7 +23,7 @@ impl Coordinator {
     /// Checks that there is room for the subscription in a heartbeat of the new protocol.
     pub(super) fn check_heartbeat(
         &self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         group: &str,
         request: &Heartbeat<'_>,
     ) -> Result<(), GroupError> {
@@ -48,7 +48,7 @@ impl Coordinator {
 
     /// Whether there is room for the metadata of a classic member that joins a group of the new
     /// protocol.
-    pub(super) fn has_room_for(&self, context: ClassicContext<'_>, join: &Join) -> bool {
+    pub(super) fn has_room_for(&self, context: Context<'_>, join: &Join) -> bool {
         let state = self.groups.modern(&join.group).map(|group| group.state());
         let instance = join.instance_id.as_deref();
         let is_member = state.is_some_and(|state| state.knows(&join.member_id, instance));

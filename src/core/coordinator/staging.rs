@@ -1,10 +1,10 @@
 //! Decides who may send offsets within a transaction, for groups of both protocols.
 
-use super::classic::{Caller, ClassicAnswer, ClassicContext, ClassicRefusal, MemberRef};
+use super::classic::{Answer, Caller, Context, Fault, MemberRef};
 use super::live::Coordinator;
 use super::modern::TopicPartition;
 use super::outbox::GroupFollowUp;
-use super::record::GroupRecord;
+use super::record::Record;
 use super::registry::LiveGroup;
 
 impl Coordinator {
@@ -16,10 +16,10 @@ impl Coordinator {
     /// because a partition's next owner waits for the end of the transaction.
     pub(crate) fn may_stage(
         &self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         member: &MemberRef,
         partitions: impl Iterator<Item = TopicPartition>,
-    ) -> Result<(), ClassicRefusal> {
+    ) -> Result<(), Fault> {
         let MemberRef { group, member_id, instance_id, generation } = member;
         // Older clients can't name a member. Only the transactional id fences them.
         if *generation < 0 && member_id.is_empty() && instance_id.is_none() {
@@ -31,21 +31,20 @@ impl Coordinator {
             }
             Some(LiveGroup::Modern(live)) if !live.state().members().is_empty() => {
                 let state = live.state();
-                match state.check_commit(member_id, *generation, None).map_err(ClassicRefusal::from)
-                {
-                    Err(ClassicRefusal::StaleEpoch)
+                match state.check_commit(member_id, *generation, None).map_err(Fault::from) {
+                    Err(Fault::StaleEpoch)
                         if state.has_kept(member_id, *generation, partitions) =>
                     {
                         Ok(())
                     }
                     // Producers don't know the errors of the new protocol.
-                    Err(ClassicRefusal::StaleEpoch) => Err(ClassicRefusal::IllegalGeneration),
+                    Err(Fault::StaleEpoch) => Err(Fault::IllegalGeneration),
                     checked => checked,
                 }
             }
             _ if *generation < 0 => Ok(()),
-            _ if context.store.group(group).is_some() => Err(ClassicRefusal::UnknownMember),
-            _ => Err(ClassicRefusal::IllegalGeneration),
+            _ if context.store.group(group).is_some() => Err(Fault::UnknownMember),
+            _ => Err(Fault::IllegalGeneration),
         }
     }
 
@@ -56,17 +55,17 @@ impl Coordinator {
     /// If there are too many groups or staged offsets already.
     pub fn stage(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         caller: Caller,
-        record: GroupRecord,
-    ) -> Result<(), ClassicRefusal> {
+        record: Record,
+    ) -> Result<(), Fault> {
         self.check_count(context, record.group())?;
         if context.store.staged_bytes() + self.unapplied_bytes()
             >= context.settings.staged_bytes_max
         {
-            return Err(ClassicRefusal::Loading);
+            return Err(Fault::Loading);
         }
-        self.outbox.propose(record, GroupFollowUp::Answer(caller, ClassicAnswer::Done));
+        self.outbox.propose(record, GroupFollowUp::Answer(caller, Answer::Done));
         Ok(())
     }
 }

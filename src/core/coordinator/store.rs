@@ -2,7 +2,7 @@
 //! so far.
 //!
 //! Every replica of the Raft group has it, in memory and in its checkpoint. Only
-//! [`GroupStore::apply`] and `GroupStore::end_transaction` change it. So equal journals produce
+//! [`Store::apply`] and `Store::end_transaction` change it. So equal journals produce
 //! equal stores, byte for byte.
 //!
 //! This is the encoded form, with the notation of `record`:
@@ -21,7 +21,7 @@ use std::ops::Bound;
 
 use super::modern::ModernState;
 use super::modern::record::{decode_batch, encode_batch};
-use super::record::{ClassicState, CommittedOffset, GroupRecord, put_offset};
+use super::record::{ClassicState, CommittedOffset, Record, put_offset};
 use crate::replicated;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_count, put_list};
 use hutong_protocol::model::ids::FirstKey;
@@ -49,7 +49,7 @@ const OFFSET_BYTES: usize = 128;
 
 /// The consumer groups of one Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupStore {
+pub struct Store {
     groups: BTreeMap<String, StoredGroup>,
     index: staged::StagedIndex,
 }
@@ -127,19 +127,19 @@ impl StoredGroup {
     }
 }
 
-impl GroupStore {
+impl Store {
     /// Applies the change that a record describes.
-    pub fn apply(&mut self, record: GroupRecord) {
+    pub fn apply(&mut self, record: Record) {
         match record {
-            GroupRecord::OffsetsCommitted { group, offsets } => {
+            Record::OffsetsCommitted { group, offsets } => {
                 self.unstage(&group, offsets.iter().map(|(key, _)| *key));
                 let stored = &mut self.groups.entry(group).or_default().offsets;
                 offsets.into_iter().for_each(|(key, offset)| commit(stored, key, offset));
             }
-            GroupRecord::OffsetsStaged { group, producer_id, offsets, .. } => {
+            Record::OffsetsStaged { group, producer_id, offsets, .. } => {
                 self.stage(&group, producer_id, offsets);
             }
-            GroupRecord::OffsetsDeleted { group, partitions } => {
+            Record::OffsetsDeleted { group, partitions } => {
                 self.unstage(&group, partitions.iter().copied());
                 let Some(stored) = self.groups.get_mut(&group) else { return };
                 for partition in partitions {
@@ -149,7 +149,7 @@ impl GroupStore {
                     self.groups.remove(&group);
                 }
             }
-            GroupRecord::OffsetsExpired { group, offsets } => {
+            Record::OffsetsExpired { group, offsets } => {
                 let Some(stored) = self.groups.get_mut(&group) else { return };
                 for (partition, committed_at) in offsets {
                     let known = stored.offsets.get(&partition);
@@ -163,20 +163,20 @@ impl GroupStore {
                     self.groups.remove(&group);
                 }
             }
-            GroupRecord::TopicsBegun { group, topics } => {
+            Record::TopicsBegun { group, topics } => {
                 if let Some(stored) = self.groups.get_mut(&group) {
                     stored.begin_topics(topics);
                 }
             }
-            GroupRecord::TopicsEnded { group, topics } => {
+            Record::TopicsEnded { group, topics } => {
                 if let Some(stored) = self.groups.get_mut(&group) {
                     stored.end_topics(topics);
                 }
             }
-            GroupRecord::Classic { group, state } => {
+            Record::Classic { group, state } => {
                 self.groups.entry(group).or_default().members = StoredMembers::Classic(state);
             }
-            GroupRecord::Modern { group, records } => {
+            Record::Modern { group, records } => {
                 let members = &mut self.groups.entry(group).or_default().members;
                 if !matches!(members, StoredMembers::Modern(_)) {
                     *members = StoredMembers::Modern(ModernState::default());
@@ -185,7 +185,7 @@ impl GroupStore {
                     records.iter().for_each(|record| state.apply(record));
                 }
             }
-            GroupRecord::GroupDeleted { group } => {
+            Record::GroupDeleted { group } => {
                 let Some(StoredGroup { staged, .. }) = self.groups.remove(&group) else { return };
                 // Offsets that an open transaction has staged survive the group's deletion. They
                 // are treated as sent after it, so that their transaction stays whole.
@@ -251,13 +251,13 @@ impl GroupStore {
     ///
     /// # Errors
     /// The bytes are cut short, out of order, or of an unknown version.
-    pub fn decode(bytes: &[u8]) -> Result<GroupStore, DecodeError> {
+    pub fn decode(bytes: &[u8]) -> Result<Store, DecodeError> {
         let mut reader = Reader::new(bytes);
         let format = match reader.u8()? {
             format @ PLAIN..=WITH_TOPICS => format,
             version => return Err(DecodeError::UnknownVersion(version)),
         };
-        let mut store = GroupStore::default();
+        let mut store = Store::default();
         for _ in 0..reader.u32()? {
             let id = reader.text(usize::MAX)?.to_owned();
             let mut group = decode_group(&mut reader)?;
@@ -282,7 +282,7 @@ impl GroupStore {
     }
 }
 
-impl replicated::Store for GroupStore {
+impl replicated::Store for Store {
     fn is_empty(&self) -> bool {
         self.is_empty()
     }
@@ -292,7 +292,7 @@ impl replicated::Store for GroupStore {
     }
 
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
-        GroupStore::decode(bytes).map(|store| *self = store)
+        Store::decode(bytes).map(|store| *self = store)
     }
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::classic::{self, Caller, ClassicAnswer, ClassicContext, ClassicGroupState};
+use super::classic::{self, Answer, Caller, ClassicGroupState, Context};
 use super::consumer::not_found;
 use super::live::Coordinator;
 use super::modern::record::{decode_batch, encode_batch};
@@ -25,7 +25,7 @@ impl Coordinator {
     /// If the group can't be switched or the member can't join. Then nothing has changed.
     pub(super) fn upgrade(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         env: &Env<'_>,
         id: &str,
         request: &Heartbeat<'_>,
@@ -63,10 +63,10 @@ impl Coordinator {
     /// waits until that is recorded.
     pub(super) fn downgrade(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         env: &Env<'_>,
         id: &str,
-        answer: Option<(Caller, ClassicAnswer)>,
+        answer: Option<(Caller, Answer)>,
     ) -> bool {
         if !env.settings.downgrades {
             return false;
@@ -149,7 +149,7 @@ fn to_switch(
 /// member keeps its partitions.
 fn from_switch(
     switched: &SwitchedGroup,
-    context: ClassicContext<'_>,
+    context: Context<'_>,
     env: &Env<'_>,
 ) -> classic::ClassicGroup {
     let mut group = classic::ClassicGroup::empty(None);

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::classic::{Caller, ClassicContext, GroupSettings, Join, MemberRef, Sync};
+use super::classic::{Caller, Context, GroupSettings, Join, MemberRef, Sync};
 use super::modern::{Env, Heartbeat, ModernSettings, PartitionSet, Topics};
-use super::{CommittedOffset, Coordinator, GroupRecord, GroupStore};
+use super::{CommittedOffset, Coordinator, Record, Store};
 use crate::replicated::Batch;
 use hutong_protocol::limits::MemorySizes;
 use hutong_protocol::model::ids::TopicId;
@@ -60,7 +60,7 @@ impl Catalog {
 /// A coordinator, with the store, settings, catalog and clock that its shard would give it.
 pub struct Host {
     pub coordinator: Coordinator,
-    pub store: GroupStore,
+    pub store: Store,
     pub settings: GroupSettings,
     pub catalog: Catalog,
     pub now: Time,
@@ -75,7 +75,7 @@ impl Default for Host {
     fn default() -> Host {
         Host {
             coordinator: Coordinator::default(),
-            store: GroupStore::default(),
+            store: Store::default(),
             settings: GroupSettings {
                 initial_rebalance_delay: Duration::ZERO,
                 session_timeout_min: Duration::ZERO,
@@ -93,14 +93,10 @@ impl Default for Host {
 }
 
 impl Host {
-    pub fn with<T>(
-        &mut self,
-        ask: impl FnOnce(&mut Coordinator, ClassicContext<'_>, &Env<'_>) -> T,
-    ) -> T {
+    pub fn with<T>(&mut self, ask: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>) -> T) -> T {
         let now = Now { time: self.now, wallclock: Wallclock(self.now.0 as i64 / 1_000_000) };
         let held_bytes = self.held_bytes.unwrap_or(self.coordinator.held_bytes());
-        let context =
-            ClassicContext { now, settings: &self.settings, store: &self.store, held_bytes };
+        let context = Context { now, settings: &self.settings, store: &self.store, held_bytes };
         let env =
             Env { now: self.now, topics: &self.catalog, settings: &ModernSettings::default() };
         ask(&mut self.coordinator, context, &env)
@@ -130,8 +126,8 @@ impl Host {
     }
 }
 
-pub fn apply(store: &mut GroupStore, batch: &Batch) {
-    for record in GroupRecord::decode_all(&batch.records) {
+pub fn apply(store: &mut Store, batch: &Batch) {
+    for record in Record::decode_all(&batch.records) {
         store.apply(record.expect("we have just encoded it"));
     }
 }

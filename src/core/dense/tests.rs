@@ -10,7 +10,7 @@ use super::jobs::Task;
 use super::jobs::copy::{BatchRange, StoreRanges};
 use super::jobs::key_map::KeyMap;
 use super::jobs::outcomes::Outcomes;
-use super::jobs::rewrite::{OutputFiles, Rewrite, RewrittenBlocks, Round};
+use super::jobs::rewrite::{OutputFiles, Rewrite, Round, Source};
 use super::reader::BlockReader;
 use super::*;
 use crate::dense::jobs::NewFile;
@@ -138,15 +138,8 @@ impl ModelNode {
         let key = KEY;
         let period_ms = i64::MAX;
         let outcomes = Outcomes::new(self.aborted.clone());
-        let source = RewrittenBlocks {
-            key,
-            blocks,
-            period_ms,
-            joined_bytes_max: 300,
-            cleaned,
-            round,
-            outcomes,
-        };
+        let source =
+            Source { key, blocks, period_ms, joined_bytes_max: 300, cleaned, round, outcomes };
         let output = NewFile { file: self.manifest.next_file(), class: Class::Compacted };
         let output_files = OutputFiles {
             bytes: 200,

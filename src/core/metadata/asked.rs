@@ -10,21 +10,21 @@ use super::broker_config;
 use super::broker_facts::is_fact;
 use super::group_config::GROUP_SETTINGS;
 use super::other_names;
-use super::setting::{ConfigChange, ConfigError, SETTING_NAME_BYTES_MAX, Tables, ValueRule, find};
+use super::setting::{ConfigChange, ConfigError, Rule, SETTING_NAME_BYTES_MAX, Tables, find};
 use super::topic_config::{ForAllTopics, TopicConfig};
 use super::topic_settings::{self, MAX_LAG_MS, MIN_LAG_MS};
 use super::without_effect;
 
 /// The changes that a client has asked for, after the translation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RequestedChanges {
+pub struct Requested {
     /// The changes for the command.
     pub changes: Vec<(String, ConfigChange)>,
     /// Settings that are accepted but have no effect.
     pub without_effect: Vec<&'static str>,
 }
 
-impl RequestedChanges {
+impl Requested {
     /// Translates changes for a topic with these settings.
     ///
     /// Refuses a setting that Kafka doesn't know either, one that is named twice, an invalid
@@ -33,8 +33,8 @@ impl RequestedChanges {
         config: &TopicConfig,
         changes: Vec<(String, ConfigChange)>,
         all: ForAllTopics<'_>,
-    ) -> Result<RequestedChanges, ConfigError> {
-        let asked = RequestedChanges::sort(topic_settings::TABLES, changes)?;
+    ) -> Result<Requested, ConfigError> {
+        let asked = Requested::sort(topic_settings::TABLES, changes)?;
         if asked.changes.iter().any(|(name, _)| name == MIN_LAG_MS || name == MAX_LAG_MS) {
             // `min.compaction.lag.ms` and `max.compaction.lag.ms` are checked before the command is
             // made. The catalog itself can't refuse lags that contradict each other: it accepted
@@ -50,7 +50,7 @@ impl RequestedChanges {
         all: ForAllTopics<'_>,
     ) -> Result<(BTreeMap<String, String>, Vec<&'static str>), ConfigError> {
         let changes = settings.into_iter().map(|(name, value)| (name, ConfigChange::Set(value)));
-        let asked = RequestedChanges::of_topic(&TopicConfig::default(), changes.collect(), all)?;
+        let asked = Requested::of_topic(&TopicConfig::default(), changes.collect(), all)?;
         let set = asked.changes.into_iter().filter_map(|(name, change)| match change {
             ConfigChange::Set(value) => Some((name, value)),
             _ => None,
@@ -59,10 +59,10 @@ impl RequestedChanges {
     }
 
     /// Translates changes of the broker settings. Refuses the same mistakes as
-    /// [`RequestedChanges::of_topic`].
+    /// [`Requested::of_topic`].
     pub(crate) fn of_brokers(
         changes: Vec<(String, ConfigChange)>,
-    ) -> Result<RequestedChanges, ConfigError> {
+    ) -> Result<Requested, ConfigError> {
         for (name, change) in &changes {
             let is_set = *change != ConfigChange::Delete;
             if is_set && is_fact(name) && without_effect::of_brokers(name).is_none() {
@@ -81,22 +81,20 @@ impl RequestedChanges {
                 )));
             }
         }
-        RequestedChanges::sort(broker_config::TABLES, changes)
+        Requested::sort(broker_config::TABLES, changes)
     }
 
     /// Translates changes of a consumer group's settings.
-    pub(crate) fn of_group(
-        changes: Vec<(String, ConfigChange)>,
-    ) -> Result<RequestedChanges, ConfigError> {
-        RequestedChanges::sort(GROUP_SETTINGS, changes)
+    pub(crate) fn of_group(changes: Vec<(String, ConfigChange)>) -> Result<Requested, ConfigError> {
+        Requested::sort(GROUP_SETTINGS, changes)
     }
 
     fn sort(
         kept: Tables<'_>,
         changes: Vec<(String, ConfigChange)>,
-    ) -> Result<RequestedChanges, ConfigError> {
+    ) -> Result<Requested, ConfigError> {
         let mut names = BTreeSet::new();
-        let mut asked = RequestedChanges::default();
+        let mut asked = Requested::default();
         for (name, change) in changes {
             if !names.insert(name.clone()) {
                 let name: String = name.chars().take(SETTING_NAME_BYTES_MAX).collect();
@@ -109,7 +107,7 @@ impl RequestedChanges {
                         asked.without_effect.push(setting.name);
                     }
                     // Nobody can set a read-only setting, so there is nothing to delete.
-                    if !is_deleted || !matches!(setting.rule, ValueRule::ReadOnly { .. }) {
+                    if !is_deleted || !matches!(setting.rule, Rule::ReadOnly { .. }) {
                         asked.changes.push((name, change));
                     }
                 }
@@ -132,8 +130,8 @@ mod tests {
         ConfigChange::Set(value.to_owned())
     }
 
-    fn asked(changes: &[(&str, ConfigChange)]) -> Result<RequestedChanges, ConfigError> {
-        RequestedChanges::of_topic(&TopicConfig::default(), owned(changes), ForAllTopics::NOTHING)
+    fn asked(changes: &[(&str, ConfigChange)]) -> Result<Requested, ConfigError> {
+        Requested::of_topic(&TopicConfig::default(), owned(changes), ForAllTopics::NOTHING)
     }
 
     fn owned(changes: &[(&str, ConfigChange)]) -> Vec<(String, ConfigChange)> {
@@ -167,7 +165,7 @@ mod tests {
     #[test]
     fn mistakes_are_refused() {
         let why = |name, change| {
-            let apply = |asked: RequestedChanges| {
+            let apply = |asked: Requested| {
                 TopicConfig::default().changed(&asked.changes, false, ForAllTopics::NOTHING)
             };
             asked(&[(name, change)]).and_then(apply).unwrap_err().0
@@ -188,7 +186,7 @@ mod tests {
     fn a_later_retention_deletes_nothing_without_a_cleanup_policy() {
         let all = ForAllTopics::NOTHING;
         let change = |config: &TopicConfig, name, change| {
-            let asked = RequestedChanges::of_topic(config, owned(&[(name, change)]), all).unwrap();
+            let asked = Requested::of_topic(config, owned(&[(name, change)]), all).unwrap();
             config.changed(&asked.changes, false, all).unwrap()
         };
         let kept = |config: &TopicConfig| (config.retention_ms, config.retention_bytes);
@@ -210,7 +208,7 @@ mod tests {
 
     #[test]
     fn brokers_take_what_kafka_lets_change_while_they_run() {
-        let brokers = |name, change| RequestedChanges::of_brokers(owned(&[(name, change)]));
+        let brokers = |name, change| Requested::of_brokers(owned(&[(name, change)]));
         assert_eq!(brokers("num.partitions", set("3")).unwrap().changes.len(), 1);
         for (name, value) in [
             ("num.io.threads", "16"),
@@ -222,7 +220,7 @@ mod tests {
             assert_eq!((asked.changes.len(), asked.without_effect), (1, vec![name]));
         }
         for name in ["broker.id", "nothing"] {
-            assert_eq!(brokers(name, ConfigChange::Delete), Ok(RequestedChanges::default()));
+            assert_eq!(brokers(name, ConfigChange::Delete), Ok(Requested::default()));
         }
         assert!(brokers("ssl.client.auth", set("required")).is_err(), "there is no TLS");
     }
@@ -232,14 +230,13 @@ mod tests {
         let settings = [("compression.type", "zstd"), ("local.retention.ms", "7")];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let all = ForAllTopics::NOTHING;
-        let (kept, without_effect) =
-            RequestedChanges::of_new_topic(settings.to_vec(), all).unwrap();
+        let (kept, without_effect) = Requested::of_new_topic(settings.to_vec(), all).unwrap();
         assert_eq!((kept.len(), without_effect.len()), (2, 1));
         let changes = owned(&[("log.retention.ms", set("5")), ("message.max.bytes", set("100"))]);
-        let asked = RequestedChanges::of_brokers(changes.clone()).unwrap();
+        let asked = Requested::of_brokers(changes.clone()).unwrap();
         assert_eq!((asked.changes, asked.without_effect), (changes, vec![]));
         // A retention of 0 is allowed for one topic, but as a default it would empty all topics at
         // once.
-        assert!(RequestedChanges::of_brokers(owned(&[("log.retention.ms", set(" 0"))])).is_err());
+        assert!(Requested::of_brokers(owned(&[("log.retention.ms", set(" 0"))])).is_err());
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::legacy;
-use crate::metadata::setting::{Setting, Value, ValueRule, int, long, text};
+use crate::metadata::setting::{Rule, Setting, Value, int, long, text};
 use hutong_protocol::model::release::FeatureLevel;
 
 pub(super) const BALANCE: &str = "hutong.balance";
@@ -18,7 +18,7 @@ const BUSY_BYTES_DEFAULT: i64 = 4 << 20;
 const DELAY_MS_DEFAULT: i64 = 30_000;
 
 pub(super) const BALANCE_SETTINGS: &[Setting] = &[
-    text(BALANCE, LEADERS, ValueRule::OneOf(&[OFF, LEADERS, ALL])).about(
+    text(BALANCE, LEADERS, Rule::OneOf(&[OFF, LEADERS, ALL])).about(
         "What the cluster moves off overloaded shards: off, leaders, or all, which also moves \
          partitions. It is off by default in a cluster that was formed below level 5.",
     ),

@@ -11,8 +11,8 @@ use super::legacy;
 use super::origins::{Origins, SettingOrigin};
 use super::placement::{ADDS_GROUPS, JOURNALS_PER_NODE};
 use super::setting::{
-    ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Setting,
-    Tables, Value, ValueRule, boolean, change_settings, find, int, text,
+    ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
+    Setting, Tables, Value, boolean, change_settings, find, int, text,
 };
 use super::topic_config::ForAllTopics;
 use super::topic_settings::{
@@ -59,8 +59,8 @@ const LOG_DIRS: &str = "log.dirs";
 const ASSIGNORS: &[&str] = &["uniform,range", "range,uniform", "uniform", "range"];
 const MIGRATIONS: &[&str] = &["bidirectional", "upgrade", "downgrade", "disabled"];
 
-const AT_START: ValueRule = ValueRule::ReadOnly { why: "It is set when the broker is started" };
-const PER_TOPIC: ValueRule = ValueRule::ReadOnly { why: "Set it for each topic instead" };
+const AT_START: Rule = Rule::ReadOnly { why: "It is set when the broker is started" };
+const PER_TOPIC: Rule = Rule::ReadOnly { why: "Set it for each topic instead" };
 
 /// The settings that brokers have at this feature level.
 fn at(level: FeatureLevel) -> Tables<'static> {
@@ -128,7 +128,7 @@ pub(super) const BROKER_SETTINGS: &[Setting] = &[
         name: NUM_PARTITIONS,
         kind: ConfigKind::Int,
         default: DefaultValue::Number(1),
-        rule: ValueRule::Number { min: 1, max: TOPIC_PARTITIONS_MAX as i64 },
+        rule: Rule::Number { min: 1, max: TOPIC_PARTITIONS_MAX as i64 },
         documentation: "How many partitions a topic gets when its creator doesn't say.",
     },
     boolean(AUTO_CREATE, true)
@@ -166,10 +166,10 @@ pub(super) const BROKER_SETTINGS: &[Setting] = &[
         name: CONSUMER_ASSIGNORS,
         kind: ConfigKind::List,
         default: DefaultValue::Text(ASSIGNORS[0]),
-        rule: ValueRule::OneOf(ASSIGNORS),
+        rule: Rule::OneOf(ASSIGNORS),
         documentation: "The assignors of the consumer protocol, the default first.",
     },
-    text(CONSUMER_MIGRATION, MIGRATIONS[0], ValueRule::OneOf(MIGRATIONS)).about(
+    text(CONSUMER_MIGRATION, MIGRATIONS[0], Rule::OneOf(MIGRATIONS)).about(
         "Whether a group with members may go from the classic protocol to the consumer protocol \
          (upgrade), back (downgrade), or both.",
     ),

@@ -1,7 +1,7 @@
 //! The broker settings that follow from how a broker was started and from the shape of its cluster.
 //! Frameworks and tools read them, for example to judge whether enough brokers run.
 
-use super::setting::{ConfigKind, DescribedConfig, Setting, ValueRule, find, text};
+use super::setting::{ConfigKind, DescribedConfig, Rule, Setting, find, text};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 
 /// The facts about a broker that [`BrokerConfig::describe`](super::BrokerConfig::describe) needs.
@@ -76,7 +76,7 @@ const fn fact(
 ) -> Setting {
     Setting {
         kind,
-        ..text(name, value, ValueRule::ReadOnly { why: documentation }).about(documentation)
+        ..text(name, value, Rule::ReadOnly { why: documentation }).about(documentation)
     }
 }
 

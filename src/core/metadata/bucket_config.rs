@@ -1,7 +1,7 @@
 //! The settings of topics and of the cluster for tiered storage and automatic backups. They take
 //! effect on nodes that have a bucket.
 
-use crate::metadata::setting::{Setting, Value, ValueRule, boolean, int, long};
+use crate::metadata::setting::{Rule, Setting, Value, boolean, int, long};
 
 const ENABLE: &str = "remote.storage.enable";
 const COPY_DISABLE: &str = "remote.log.copy.disable";
@@ -64,7 +64,7 @@ pub(super) const BUCKET_SETTINGS: &[Setting] = &[
     // This setting accepts any positive `i64` although its type is `int`, because clusters at
     // feature level 3 may have stored such a value.
     Setting {
-        rule: ValueRule::Number { min: 1, max: i64::MAX },
+        rule: Rule::Number { min: 1, max: i64::MAX },
         ..int(FETCH_WAIT_MS, BucketConfig::DEFAULT.fetch_wait_ms, 1)
     }
     .about("How long a fetch without any records waits for the bucket, at least."),

@@ -2,7 +2,7 @@
 //! makes the command that passes them to the cluster, and the warnings about options that don't
 //! take effect. `node_options` has the rules for which value wins.
 
-use super::asked::RequestedChanges;
+use super::asked::Requested;
 use super::broker_config::{BrokerConfig, TABLES};
 use super::catalog::Catalog;
 use super::command::Command;
@@ -41,7 +41,7 @@ pub fn cure(name: &str) -> Option<String> {
 /// Refuses the settings that a new cluster would refuse.
 pub fn check(settings: &FirstSettings) -> Result<(), ConfigError> {
     let set = |(name, value): (&String, &String)| (name.clone(), ConfigChange::Set(value.clone()));
-    let asked = RequestedChanges::of_brokers(settings.iter().map(set).collect())?;
+    let asked = Requested::of_brokers(settings.iter().map(set).collect())?;
     BrokerConfig::default().changed(&asked.changes, false, FeatureLevel::NEWEST).map(drop)
 }
 

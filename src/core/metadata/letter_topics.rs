@@ -18,8 +18,8 @@ use super::command::{Command, NewLetterTopic};
 use super::error::CatalogError;
 use super::name;
 use super::setting::{
-    ConfigChange, ConfigError, ConfigKind, DescribedConfig, LONG_VALUE_BYTES_MAX, Setting,
-    ValueRule, list_items, text,
+    ConfigChange, ConfigError, ConfigKind, DescribedConfig, LONG_VALUE_BYTES_MAX, Rule, Setting,
+    list_items, text,
 };
 use super::topic_config::TopicConfig;
 use super::topic_settings::{
@@ -38,7 +38,7 @@ const NAME_PART_CHARS: usize = 100;
 
 const TOPICS_SETTING: Setting = Setting {
     kind: ConfigKind::List,
-    ..text(TOPICS, "", ValueRule::ReadOnly { why: "The cluster makes these topics." })
+    ..text(TOPICS, "", Rule::ReadOnly { why: "The cluster makes these topics." })
 }
 .about("The topics that the cluster has made for the dead letters of a share group.");
 

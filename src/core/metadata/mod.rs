@@ -111,7 +111,7 @@ mod words;
 #[cfg(test)]
 mod tests;
 
-pub use asked::RequestedChanges;
+pub use asked::Requested;
 pub use assignments::Assignment;
 pub use balance_config::{BalanceConfig, BalanceMode};
 pub use broker_config::{BrokerConfig, ConsumerGroupConfig};

@@ -1,7 +1,7 @@
 //! The topic settings that concern schemas: what is checked of each record, and the mark of the
 //! registry's own topic.
 
-use super::setting::{Setting, Value, ValueRule, boolean, find, text};
+use super::setting::{Rule, Setting, Value, boolean, find, text};
 use hutong_protocol::model::schemas::{
     KEY_CHECK, KEY_SUBJECT, REGISTRY_MARK, VALUE_CHECK, VALUE_SUBJECT,
 };
@@ -11,16 +11,16 @@ const ID: &str = "id";
 const CONTENT: &str = "content";
 
 pub(super) const SCHEMA_SETTINGS: &[Setting] = &[
-    text(VALUE_CHECK, OFF, ValueRule::OneOf(&[OFF, ID, CONTENT])).about(
+    text(VALUE_CHECK, OFF, Rule::OneOf(&[OFF, ID, CONTENT])).about(
         "What the broker checks of each record's value. With id, it must name a version of the \
          topic's subject that isn't deleted. With content, it must also fit that schema. Null \
          passes. A bad record fails its batch.",
     ),
-    text(KEY_CHECK, OFF, ValueRule::OneOf(&[OFF, ID, CONTENT]))
+    text(KEY_CHECK, OFF, Rule::OneOf(&[OFF, ID, CONTENT]))
         .about("What the broker checks of each record's key, as for hutong.schema.value."),
-    text(VALUE_SUBJECT, "", ValueRule::Any)
+    text(VALUE_SUBJECT, "", Rule::Any)
         .about("The subject for hutong.schema.value. If it is empty, that is TOPIC-value."),
-    text(KEY_SUBJECT, "", ValueRule::Any)
+    text(KEY_SUBJECT, "", Rule::Any)
         .about("The subject for hutong.schema.key. If it is empty, that is TOPIC-key."),
     boolean(REGISTRY_MARK, false).about(
         "Whether the topic _schemas belongs to the built-in schema registry, so that clients can't \

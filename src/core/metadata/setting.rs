@@ -15,7 +15,7 @@ pub(crate) const SETTINGS_MAX: usize = 256;
 pub(crate) const SETTING_NAME_BYTES_MAX: usize = 128;
 /// The maximum length of a setting's value.
 pub(crate) const SETTING_VALUE_BYTES_MAX: usize = 1024;
-/// The maximum length of a value with [`ValueRule::Long`]. It fits into a string of Kafka's
+/// The maximum length of a value with [`Rule::Long`]. It fits into a string of Kafka's
 /// protocol.
 pub(crate) const LONG_VALUE_BYTES_MAX: usize = 32_000;
 
@@ -111,7 +111,7 @@ pub struct ConfigError(pub String);
 
 /// The values that a setting allows.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum ValueRule {
+pub(super) enum Rule {
     /// `true` or `false`, in any case.
     Boolean,
     /// A whole number from `min` to `max`.
@@ -157,31 +157,31 @@ pub(super) struct Setting {
     pub(super) name: &'static str,
     pub(super) kind: ConfigKind,
     pub(super) default: DefaultValue,
-    pub(super) rule: ValueRule,
+    pub(super) rule: Rule,
     pub(super) documentation: &'static str,
 }
 
 /// Makes a setting whose default is a text. [`Setting::about`] must add its documentation.
-pub(super) const fn text(name: &'static str, default: &'static str, rule: ValueRule) -> Setting {
+pub(super) const fn text(name: &'static str, default: &'static str, rule: Rule) -> Setting {
     let default = DefaultValue::Text(default);
     Setting { name, kind: ConfigKind::String, default, rule, documentation: "" }
 }
 
 pub(super) const fn boolean(name: &'static str, default: bool) -> Setting {
     let default = if default { "true" } else { "false" };
-    Setting { kind: ConfigKind::Boolean, ..text(name, default, ValueRule::Boolean) }
+    Setting { kind: ConfigKind::Boolean, ..text(name, default, Rule::Boolean) }
 }
 
 /// A number of 32 bits, from `min` up.
 pub(super) const fn int(name: &'static str, default: i64, min: i64) -> Setting {
-    let rule = ValueRule::Number { min, max: i32::MAX as i64 };
+    let rule = Rule::Number { min, max: i32::MAX as i64 };
     Setting { kind: ConfigKind::Int, rule, ..long(name, default, min) }
 }
 
 /// A number of 64 bits, from `min` up.
 pub(super) const fn long(name: &'static str, default: i64, min: i64) -> Setting {
     let default = DefaultValue::Number(default);
-    let rule = ValueRule::Number { min, max: i64::MAX };
+    let rule = Rule::Number { min, max: i64::MAX };
     Setting { name, kind: ConfigKind::Long, default, rule, documentation: "" }
 }
 
@@ -207,7 +207,7 @@ impl Setting {
     /// Parses a value. The error says why it isn't allowed.
     pub(super) fn parse<'a>(&self, text: &'a str) -> Result<Value<'a>, ConfigError> {
         let max = match self.rule {
-            ValueRule::Long => LONG_VALUE_BYTES_MAX,
+            Rule::Long => LONG_VALUE_BYTES_MAX,
             _ => SETTING_VALUE_BYTES_MAX,
         };
         if text.len() > max {
@@ -228,7 +228,7 @@ impl Setting {
     /// An allowed value as it is stored and described. A list of choices loses its spaces and
     /// repetitions, because clients compare it as text.
     pub(super) fn stored(&self, text: &str) -> String {
-        if !matches!(self.rule, ValueRule::ListOf(_)) {
+        if !matches!(self.rule, Rule::ListOf(_)) {
             return text.trim().to_owned();
         }
         let mut seen = BTreeSet::new();
@@ -247,71 +247,69 @@ impl Setting {
             source,
             kind: self.kind,
             documentation: self.documentation,
-            read_only: matches!(self.rule, ValueRule::ReadOnly { .. }),
+            read_only: matches!(self.rule, Rule::ReadOnly { .. }),
             sensitive: false,
             below: below.into_iter().collect(),
         }
     }
 }
 
-impl ValueRule {
+impl Rule {
     fn parse<'a>(&self, text: &'a str) -> Option<Value<'a>> {
         match *self {
-            ValueRule::Boolean if text.eq_ignore_ascii_case("true") => Some(Value::Boolean(true)),
-            ValueRule::Boolean if text.eq_ignore_ascii_case("false") => Some(Value::Boolean(false)),
-            ValueRule::Boolean => None,
-            ValueRule::Number { min, max } => {
+            Rule::Boolean if text.eq_ignore_ascii_case("true") => Some(Value::Boolean(true)),
+            Rule::Boolean if text.eq_ignore_ascii_case("false") => Some(Value::Boolean(false)),
+            Rule::Boolean => None,
+            Rule::Number { min, max } => {
                 let number = text.parse().ok().filter(|number| (min..=max).contains(number));
                 number.map(Value::Number)
             }
-            ValueRule::NumberOr { or, min, max } => {
+            Rule::NumberOr { or, min, max } => {
                 let is_allowed = |number: &i64| *number == or || (min..=max).contains(number);
                 text.parse().ok().filter(is_allowed).map(Value::Number)
             }
             // NaN isn't within any range, so it is refused.
-            ValueRule::Ratio => {
+            Rule::Ratio => {
                 let within = text.parse::<f64>().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio));
                 within.then_some(Value::Text(text))
             }
-            ValueRule::Any | ValueRule::Long => Some(Value::Text(text)),
-            ValueRule::OneOf(values) => values.contains(&text).then_some(Value::Text(text)),
-            ValueRule::Only { value, .. } => (text == value).then_some(Value::Text(text)),
-            ValueRule::ListOf(values) => {
+            Rule::Any | Rule::Long => Some(Value::Text(text)),
+            Rule::OneOf(values) => values.contains(&text).then_some(Value::Text(text)),
+            Rule::Only { value, .. } => (text == value).then_some(Value::Text(text)),
+            Rule::ListOf(values) => {
                 let are_known = text.split(',').all(|item| values.contains(&item.trim()));
                 (text.is_empty() || are_known).then_some(Value::Text(text))
             }
-            ValueRule::KafkaVersion => is_kafka_version(text).then_some(Value::Text(text)),
-            ValueRule::ReadOnly { .. } => None,
+            Rule::KafkaVersion => is_kafka_version(text).then_some(Value::Text(text)),
+            Rule::ReadOnly { .. } => None,
         }
     }
 
     /// The allowed values, as text for users.
     fn allowed(&self, kind: ConfigKind) -> String {
         match *self {
-            ValueRule::Boolean => "Expected value to be either true or false".to_owned(),
-            ValueRule::Number { min, max: i64::MAX } => {
+            Rule::Boolean => "Expected value to be either true or false".to_owned(),
+            Rule::Number { min, max: i64::MAX } => {
                 format!("Value must be a whole number of at least {min}")
             }
-            ValueRule::Number { min, max }
-                if kind == ConfigKind::Int && max == i64::from(i32::MAX) =>
-            {
+            Rule::Number { min, max } if kind == ConfigKind::Int && max == i64::from(i32::MAX) => {
                 format!("Value must be a whole number of 32 bits and at least {min}")
             }
-            ValueRule::Number { min, max } => {
+            Rule::Number { min, max } => {
                 format!("Value must be a whole number from {min} to {max}")
             }
-            ValueRule::NumberOr { or, min, max } => {
+            Rule::NumberOr { or, min, max } => {
                 format!("Value must be a whole number from {min} to {max}, or {or}")
             }
-            ValueRule::Ratio => "Value must be a number from 0 to 1".to_owned(),
-            ValueRule::Any | ValueRule::Long => "Any text is allowed".to_owned(),
-            ValueRule::OneOf(values) => format!("String must be one of: {}", values.join(", ")),
-            ValueRule::Only { value, why } => format!("Only {value} is allowed. {why}"),
-            ValueRule::ListOf(values) => {
+            Rule::Ratio => "Value must be a number from 0 to 1".to_owned(),
+            Rule::Any | Rule::Long => "Any text is allowed".to_owned(),
+            Rule::OneOf(values) => format!("String must be one of: {}", values.join(", ")),
+            Rule::Only { value, why } => format!("Only {value} is allowed. {why}"),
+            Rule::ListOf(values) => {
                 format!("Each item of the list must be one of: {}", values.join(", "))
             }
-            ValueRule::KafkaVersion => "Value must be a Kafka version, such as 3.0-IV1".to_owned(),
-            ValueRule::ReadOnly { why } => format!("Configuration is read-only. {why}"),
+            Rule::KafkaVersion => "Value must be a Kafka version, such as 3.0-IV1".to_owned(),
+            Rule::ReadOnly { why } => format!("Configuration is read-only. {why}"),
         }
     }
 }
@@ -350,7 +348,7 @@ pub(super) fn change_settings(
     let mut seen = BTreeSet::new();
     for (name, change) in changes {
         let setting = find(tables, name)?;
-        if let ValueRule::ReadOnly { why } = setting.rule {
+        if let Rule::ReadOnly { why } = setting.rule {
             return Err(ConfigError(format!("Configuration {name} is read-only. {why}")));
         }
         if !seen.insert(setting.name) {

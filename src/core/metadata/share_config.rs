@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::name;
-use super::setting::{ConfigError, Setting, ValueRule, boolean, int, list_items, text};
+use super::setting::{ConfigError, Rule, Setting, boolean, int, list_items, text};
 
 const LOCK_MS: &str = "share.record.lock.duration.ms";
 const DELIVERIES: &str = "share.delivery.count.limit";
@@ -29,7 +29,7 @@ const READ_COMMITTED: &str = "read_committed";
 const LETTER_TOPIC_PREFIX: &str = "dlq.";
 
 const fn between(name: &'static str, default: i64, min: i64, max: i64) -> Setting {
-    Setting { rule: ValueRule::Number { min, max }, ..int(name, default, min) }
+    Setting { rule: Rule::Number { min, max }, ..int(name, default, min) }
 }
 
 /// The settings of a share group, in the order in which DescribeConfigs lists them.
@@ -41,11 +41,11 @@ pub(super) const SHARE_SETTINGS: &[Setting] = &[
     ),
     between(LOCKS, 2_000, 1, 100_000)
         .about("How many records of one partition all consumers together may have at a time."),
-    text(RESET, "earliest", ValueRule::Any).about(
+    text(RESET, "earliest", Rule::Any).about(
         "Where a share group begins to read a topic: earliest, latest, or by_duration:PT1H for \
          the records of the last hour.",
     ),
-    text(ISOLATION, READ_COMMITTED, ValueRule::OneOf(&["read_uncommitted", READ_COMMITTED]))
+    text(ISOLATION, READ_COMMITTED, Rule::OneOf(&["read_uncommitted", READ_COMMITTED]))
         .about("Whether a share group gets the records of open and aborted transactions."),
     boolean(RENEW, true).about("Whether consumers may renew their locks."),
     between(SESSION_MS, 45_000, 1_000, 3_600_000)
@@ -55,7 +55,7 @@ pub(super) const SHARE_SETTINGS: &[Setting] = &[
     int("share.assignment.interval.ms", 1_000, 0).about(
         "Accepted for compatibility, without effect: each heartbeat gets the current assignment.",
     ),
-    text(LETTER_TOPIC, "", ValueRule::Any).about(
+    text(LETTER_TOPIC, "", Rule::Any).about(
         "The topic for a dead letter about each record that is rejected, or delivered too often. \
          Its name must begin with 'dlq.'. Without one, the broker makes such a topic.",
     ),
@@ -72,11 +72,11 @@ pub(super) const SHARE_SETTINGS: &[Setting] = &[
          delay, that one counts.",
     ),
     boolean(PAUSED, false).about("Whether deliveries are paused. Acknowledgements still count."),
-    text(FILTER, "", ValueRule::Any).about(
+    text(FILTER, "", Rule::Any).about(
         "With NAME=A,B the share group only gets records whose header NAME is A or B, and passes \
          over all others.",
     ),
-    text(ORDER, "none", ValueRule::OneOf(&["none", "key"])).about(
+    text(ORDER, "none", Rule::OneOf(&["none", "key"])).about(
         "With key, a record is only delivered once the earlier ones with its key are finished.",
     ),
 ];

@@ -43,7 +43,7 @@ struct ReplicaClass<'a> {
 }
 
 /// The plan for the partitions with one number of replicas.
-struct SpreadPlan<'a> {
+struct Plan<'a> {
     /// The groups that take partitions, by the shard that leads them.
     groups: BTreeMap<NodeShard, Vec<RaftGroupId>>,
     /// How many partitions each group has.
@@ -63,7 +63,7 @@ impl Catalog {
         let mut moves = Vec::new();
         let leaders = Vec::from_iter(layout.group_ids().map(|group| layout.leading_shard(group)));
         for (copies, mut shares) in self.shares(&leaders) {
-            let mut plan = SpreadPlan::new(self, &leaders, copies, &shares);
+            let mut plan = Plan::new(self, &leaders, copies, &shares);
             let room = most - moves.len();
             if plan.groups.is_empty() {
                 continue;
@@ -130,13 +130,13 @@ impl ReplicaClass<'_> {
     }
 }
 
-impl<'a> SpreadPlan<'a> {
+impl<'a> Plan<'a> {
     fn new(
         catalog: &Catalog,
         leaders: &LeaderShards,
         copies: usize,
         shares: &[ReplicaClass<'_>],
-    ) -> SpreadPlan<'a> {
+    ) -> Plan<'a> {
         let layout = &catalog.layout;
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for group in catalog.groups_of(layout, copies, &Some(Vec::new())) {
@@ -149,13 +149,7 @@ impl<'a> SpreadPlan<'a> {
             *totals.entry(*shard).or_default() += count;
         }
         let loads = layout.group_ids().map(|group| catalog.partitions_in(group) as usize).collect();
-        SpreadPlan {
-            groups,
-            loads,
-            totals,
-            is_alone: layout.count_members() == 1,
-            moves: Vec::new(),
-        }
+        Plan { groups, loads, totals, is_alone: layout.count_members() == 1, moves: Vec::new() }
     }
 
     /// Adds one move that spreads a topic better, if there is one.

@@ -5,9 +5,7 @@
 
 use super::legacy;
 use super::schema_settings::SCHEMA_SETTINGS;
-use super::setting::{
-    ConfigKind, DefaultValue, Setting, Tables, ValueRule, boolean, int, long, text,
-};
+use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables, boolean, int, long, text};
 use super::topic_config::Compaction;
 use super::trash::settings::{DELETE_ENABLE, TRASH_MS, TRASH_SETTINGS};
 use super::without_effect::{KEPT_LATER, KEPT_WITHOUT_EFFECT};
@@ -95,7 +93,7 @@ const WITH_SAFE_DEFAULTS: &[Setting] = &[
          with a later or an unreadable time is refused, and the value is added to retention.ms. \
          With -1 no record is refused, and with 0 the header has no meaning.",
     ),
-    text(RETENTION_QUEUES, AUTO, ValueRule::OneOf(&[AUTO, "ignore", "wait", "follow"])).about(
+    text(RETENTION_QUEUES, AUTO, Rule::OneOf(&[AUTO, "ignore", "wait", "follow"])).about(
         "Whether retention waits until all share groups of the topic have finished a record. With \
          auto, only a retention by age waits that the topic inherits from the cluster. With \
          ignore, none waits. With wait, all retention does. With follow, finished records are \
@@ -123,15 +121,15 @@ pub(super) const OF_MIRRORED_EPOCHS: &[Setting] = &[int(MIRROR_EPOCH, 0, 0).abou
 
 /// The settings in which the cluster stores its own state about a dead-letter topic.
 pub(super) const OF_LETTER_TOPICS: &[Setting] = &[
-    text(GROUP, "", ValueRule::Long).about(
+    text(GROUP, "", Rule::Long).about(
         "The share group for whose dead letters the cluster has made this topic. The cluster sets \
          it.",
     ),
-    Setting { kind: ConfigKind::List, ..text(SOURCES, "", ValueRule::Long) }.about(
+    Setting { kind: ConfigKind::List, ..text(SOURCES, "", Rule::Long) }.about(
         "The topics whose dead letters this topic has. With ACLs, its readers need READ on all of \
          them. The cluster sets it, and no topic can be taken off the list.",
     ),
-    Setting { kind: ConfigKind::List, ..text(OVERRIDES, "", ValueRule::Any) }.about(
+    Setting { kind: ConfigKind::List, ..text(OVERRIDES, "", Rule::Any) }.about(
         "The settings of a topic for dead letters that no longer follow the topic of its jobs, \
          because somebody has set them. The cluster sets it.",
     ),
@@ -140,11 +138,8 @@ pub(super) const OF_LETTER_TOPICS: &[Setting] = &[
 /// `retention.bytes` and `max.message.bytes` with Kafka's full ranges, which are wider than the
 /// first feature levels can store.
 pub(super) const ALL_SIZES: &[Setting] = &[
-    Setting { rule: ValueRule::Number { min: i64::MIN, max: i64::MAX }, ..RETENTION_BYTES_SETTING },
-    Setting {
-        rule: ValueRule::Number { min: 0, max: i32::MAX as i64 },
-        ..MAX_MESSAGE_BYTES_SETTING
-    },
+    Setting { rule: Rule::Number { min: i64::MIN, max: i64::MAX }, ..RETENTION_BYTES_SETTING },
+    Setting { rule: Rule::Number { min: 0, max: i32::MAX as i64 }, ..MAX_MESSAGE_BYTES_SETTING },
 ];
 
 /// The brokers' defaults for the sizes in [`ALL_SIZES`], with the same ranges.
@@ -164,7 +159,7 @@ pub(super) const OF_QUEUES_AND_MIRRORS: &[Setting] = &[
          groups get the record at that time. With 0 the header has no meaning. It is added to \
          retention.ms.",
     ),
-    Setting { rule: ValueRule::Number { min: 1, max: 4 }, ..int(PRIORITIES, 1, 1) }.about(
+    Setting { rule: Rule::Number { min: 1, max: 4 }, ..int(PRIORITIES, 1, 1) }.about(
         "How many priorities the header hutong.priority of a record can name. A share group keeps \
          the number with which it began to read a partition, until its offsets are reset.",
     ),
@@ -172,7 +167,7 @@ pub(super) const OF_QUEUES_AND_MIRRORS: &[Setting] = &[
         "Whether share groups may put their dead letters into this topic. It then gets a \
          partition beside each partition that they read.",
     ),
-    text(MIRROR_SOURCE, "", ValueRule::Any).about(
+    text(MIRROR_SOURCE, "", Rule::Any).about(
         "The topic that this one is a copy of. While it is set, only a mirror can write here, \
          and retention deletes nothing. 'hutong mirror run' sets it, and 'hutong mirror promote' \
          removes it.",
@@ -180,7 +175,7 @@ pub(super) const OF_QUEUES_AND_MIRRORS: &[Setting] = &[
 ];
 
 pub(super) const OF_QUEUE_RETENTION: &[Setting] =
-    &[text(RETENTION_QUEUES, "ignore", ValueRule::OneOf(&["ignore", "wait", "follow"])).about(
+    &[text(RETENTION_QUEUES, "ignore", Rule::OneOf(&["ignore", "wait", "follow"])).about(
         "With wait, retention only deletes records that all share groups of the topic have \
          finished. With follow, it deletes these at once, however young they are. Both keep all \
          records while the topic has no share group.",
@@ -199,7 +194,7 @@ pub(super) const OF_COMPACTION: &[Setting] = &[
 ];
 
 /// The values of [`CLEANUP_POLICY`] at the first feature level.
-pub(super) const ONLY_DELETE: ValueRule = ValueRule::Only {
+pub(super) const ONLY_DELETE: Rule = Rule::Only {
     value: DELETE,
     why: "Compaction needs level 2 of the cluster: raise it with 'hutong cluster upgrade'",
 };
@@ -217,7 +212,7 @@ const CLEANUP_POLICY_SETTING: Setting = Setting {
     name: CLEANUP_POLICY,
     kind: ConfigKind::List,
     default: DefaultValue::Text(DELETE),
-    rule: ValueRule::ListOf(&[COMPACT, DELETE]),
+    rule: Rule::ListOf(&[COMPACT, DELETE]),
     documentation: "What happens to old records: delete removes them by retention.ms and \
                     retention.bytes, compact keeps the last one of each key, compact,delete does \
                     both, and an empty value keeps them all.",
@@ -226,7 +221,7 @@ const DIRTY_RATIO_SETTING: Setting = Setting {
     name: DIRTY_RATIO,
     kind: ConfigKind::Double,
     default: DefaultValue::Text("0.5"),
-    rule: ValueRule::Ratio,
+    rule: Rule::Ratio,
     documentation: "A partition of a compacted topic is compacted when more than this share of its \
                     settled bytes is new since the last time.",
 };
@@ -254,12 +249,12 @@ const MAX_MESSAGE_BYTES_SETTING: Setting = Setting {
     name: MAX_MESSAGE_BYTES,
     kind: ConfigKind::Int,
     default: DefaultValue::Number(RECORD_BATCH_BYTES_DEFAULT as i64),
-    rule: ValueRule::Number { min: 0, max: RECORD_BATCH_BYTES_MAX as i64 },
+    rule: Rule::Number { min: 0, max: RECORD_BATCH_BYTES_MAX as i64 },
     documentation: "The largest record batch that is accepted, in bytes, after compression. \
                     Batches above 16 MiB are refused whatever it says.",
 };
 const TIMESTAMP_TYPE_SETTING: Setting =
-    text(TIMESTAMP_TYPE, "CreateTime", ValueRule::OneOf(&["CreateTime", LOG_APPEND_TIME])).about(
+    text(TIMESTAMP_TYPE, "CreateTime", Rule::OneOf(&["CreateTime", LOG_APPEND_TIME])).about(
         "Whose clock gives records their timestamp: the producer's (CreateTime) or the broker's \
      (LogAppendTime).",
     );
@@ -290,7 +285,7 @@ pub(super) const FOR_ALL_TOPICS: &[Setting] = &[
     Setting { name: "log.roll.ms", ..SEGMENT_MS_SETTING },
     Setting {
         name: "log.segment.bytes",
-        rule: ValueRule::Number { min: 1 << 20, max: i32::MAX as i64 },
+        rule: Rule::Number { min: 1 << 20, max: i32::MAX as i64 },
         ..SEGMENT_BYTES_SETTING
     },
 ];
@@ -334,11 +329,11 @@ pub(super) const TOPIC_SETTINGS: &[Setting] = &[
     TIMESTAMP_TYPE_SETTING,
     TIMESTAMP_BEFORE_SETTING,
     TIMESTAMP_AFTER_SETTING,
-    text(ACKS_ONE, "durable", ValueRule::OneOf(LEVELS)).about(
+    text(ACKS_ONE, "durable", Rule::OneOf(LEVELS)).about(
         "What acks=1 means: received (in the leader's memory), flushed (on the leader's disk), \
          replicated (in the memory of a majority) or durable (on the disks of a majority).",
     ),
-    text(ACKS_ALL, "durable", ValueRule::OneOf(LEVELS)).about(
+    text(ACKS_ALL, "durable", Rule::OneOf(LEVELS)).about(
         "What acks=-1 (all) means: received, flushed, replicated or durable, as for \
          hutong.acks.one.",
     ),
@@ -357,7 +352,7 @@ pub(super) const TOPIC_SETTINGS: &[Setting] = &[
     text(
         "compression.type",
         "producer",
-        ValueRule::Only {
+        Rule::Only {
             value: "producer",
             why: "Hutong keeps batches exactly as their producer compressed them",
         },
@@ -387,7 +382,7 @@ pub(super) const TOPIC_SETTINGS: &[Setting] = &[
     MIN_LAG_SETTING.about(NOT_COMPACTED),
     MAX_LAG_SETTING.about(NOT_COMPACTED),
     DIRTY_RATIO_SETTING.about(NOT_COMPACTED),
-    text("message.format.version", "3.0-IV1", ValueRule::KafkaVersion).about(
+    text("message.format.version", "3.0-IV1", Rule::KafkaVersion).about(
         "Accepted for compatibility, without effect, as in Kafka since 3.0: records have format 2.",
     ),
 ];

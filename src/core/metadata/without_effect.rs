@@ -12,7 +12,7 @@
 use std::ops::RangeInclusive;
 
 use super::setting::ConfigKind::{self, Boolean, Double, Int, List, Long};
-use super::setting::{DefaultValue, Setting, ValueRule, find};
+use super::setting::{DefaultValue, Rule, Setting, find};
 use super::topic_settings::{ONLY_DELETE, TAKES_LETTERS};
 
 /// Kafka hides this setting when a client asks for all settings.
@@ -24,11 +24,11 @@ pub(super) const KEPT_WITHOUT_EFFECT: &[Setting] = &[
     GZIP_LEVEL,
     LZ4_LEVEL,
     ZSTD_LEVEL,
-    setting("leader.replication.throttled.replicas", List, "", ValueRule::Any, UNTHROTTLED),
-    setting("follower.replication.throttled.replicas", List, "", ValueRule::Any, UNTHROTTLED),
-    setting("remote.storage.enable", Boolean, "false", ValueRule::Boolean, LOCAL),
-    setting("remote.log.copy.disable", Boolean, "false", ValueRule::Boolean, LOCAL),
-    setting("remote.log.delete.on.disable", Boolean, "false", ValueRule::Boolean, LOCAL),
+    setting("leader.replication.throttled.replicas", List, "", Rule::Any, UNTHROTTLED),
+    setting("follower.replication.throttled.replicas", List, "", Rule::Any, UNTHROTTLED),
+    setting("remote.storage.enable", Boolean, "false", Rule::Boolean, LOCAL),
+    setting("remote.log.copy.disable", Boolean, "false", Rule::Boolean, LOCAL),
+    setting("remote.log.delete.on.disable", Boolean, "false", Rule::Boolean, LOCAL),
     number("local.retention.ms", Long, -2, -2..=i64::MAX, LOCAL),
     number("local.retention.bytes", Long, -2, -2..=i64::MAX, LOCAL),
     number(HIDDEN, Int, 0, 0..=i32::MAX as i64, ""),
@@ -43,7 +43,7 @@ pub(super) const KEPT_LATER: &[Setting] = &[
         TAKES_LETTERS,
         Boolean,
         "false",
-        ValueRule::Boolean,
+        Rule::Boolean,
         "Accepted for compatibility, without effect: share groups need level 3 of the cluster.",
     ),
 ];
@@ -53,14 +53,14 @@ const COMPRESSION: Setting = setting(
     COMPRESSION_TYPE,
     ConfigKind::String,
     "producer",
-    ValueRule::OneOf(COMPRESSION_TYPES),
+    Rule::OneOf(COMPRESSION_TYPES),
     COMPRESSED_BY_PRODUCERS,
 );
 const GZIP_LEVEL: Setting = setting(
     "compression.gzip.level",
     Int,
     "-1",
-    ValueRule::NumberOr { or: -1, min: 1, max: 9 },
+    Rule::NumberOr { or: -1, min: 1, max: 9 },
     COMPRESSED_BY_PRODUCERS,
 );
 const LZ4_LEVEL: Setting = number("compression.lz4.level", Int, 9, 1..=17, COMPRESSED_BY_PRODUCERS);
@@ -92,9 +92,9 @@ pub(super) const OF_BROKERS: &[Setting] = &[
     ZSTD_LEVEL,
     DECOMPRESSED_MAX,
     at_least("background.threads", Int, 1),
-    of_broker("config.providers", List, ValueRule::Any),
-    of_broker("cordoned.log.dirs", List, ValueRule::Any),
-    of_broker("follower.fetch.last.tiered.offset.enable", Boolean, ValueRule::Boolean),
+    of_broker("config.providers", List, Rule::Any),
+    of_broker("cordoned.log.dirs", List, Rule::Any),
+    of_broker("follower.fetch.last.tiered.offset.enable", Boolean, Rule::Boolean),
     at_least("follower.replication.throttled.rate", Long, 0),
     at_least("group.consumer.assignment.interval.ms", Int, 0),
     at_least("group.coordinator.cached.buffer.max.bytes", Int, 512 << 10),
@@ -104,11 +104,11 @@ pub(super) const OF_BROKERS: &[Setting] = &[
     at_least("log.cleaner.backoff.ms", Long, 0),
     at_least("log.cleaner.dedupe.buffer.size", Long, 0),
     at_least("log.cleaner.delete.retention.ms", Long, 0),
-    of_broker("log.cleaner.io.buffer.load.factor", Double, ValueRule::Any),
+    of_broker("log.cleaner.io.buffer.load.factor", Double, Rule::Any),
     at_least("log.cleaner.io.buffer.size", Int, 0),
-    of_broker("log.cleaner.io.max.bytes.per.second", Double, ValueRule::Any),
+    of_broker("log.cleaner.io.max.bytes.per.second", Double, Rule::Any),
     at_least("log.cleaner.max.compaction.lag.ms", Long, 1),
-    of_broker("log.cleaner.min.cleanable.ratio", Double, ValueRule::Ratio),
+    of_broker("log.cleaner.min.cleanable.ratio", Double, Rule::Ratio),
     at_least("log.cleaner.min.compaction.lag.ms", Long, 0),
     at_least("log.cleaner.threads", Int, 0),
     of_broker("log.cleanup.policy", List, ONLY_DELETE),
@@ -118,7 +118,7 @@ pub(super) const OF_BROKERS: &[Setting] = &[
     at_least("log.index.size.max.bytes", Int, 4),
     at_least("log.local.retention.bytes", Long, -2),
     at_least("log.local.retention.ms", Long, -2),
-    of_broker("log.preallocate", Boolean, ValueRule::Boolean),
+    of_broker("log.preallocate", Boolean, Rule::Boolean),
     at_least("log.remote.copy.lag.bytes", Long, -1),
     at_least("log.remote.copy.lag.ms", Long, -1),
     at_least("log.roll.jitter.ms", Long, 0),
@@ -128,8 +128,8 @@ pub(super) const OF_BROKERS: &[Setting] = &[
     at_least("max.connection.creation.rate", Int, 0),
     at_least("max.connections", Int, 0),
     at_least("max.connections.per.ip", Int, 0),
-    of_broker("max.connections.per.ip.overrides", List, ValueRule::Any),
-    of_broker("metric.reporters", List, ValueRule::Any),
+    of_broker("max.connections.per.ip.overrides", List, Rule::Any),
+    of_broker("metric.reporters", List, Rule::Any),
     at_least("min.insync.replicas", Int, 1).about(
         "Accepted for compatibility, without effect: a record is committed when a majority of its \
          replicas has it.",
@@ -151,15 +151,15 @@ pub(super) const OF_BROKERS: &[Setting] = &[
     at_least("replica.alter.log.dirs.io.max.bytes.per.second", Long, 0),
     at_least("share.coordinator.cached.buffer.max.bytes", Int, 512 << 10),
     at_least("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, 1),
-    of_broker("transaction.partition.verification.enable", Boolean, ValueRule::Boolean),
+    of_broker("transaction.partition.verification.enable", Boolean, Rule::Boolean),
     at_least("transaction.remove.expired.transaction.cleanup.interval.ms", Int, 1),
     at_least("transaction.state.log.load.buffer.size", Int, 1),
     at_least("transaction.state.log.min.isr", Int, 1),
     at_least("transaction.state.log.num.partitions", Int, 1),
     at_least("transaction.state.log.replication.factor", Int, 1),
     at_least("transaction.state.log.segment.bytes", Int, 1),
-    of_broker("transaction.two.phase.commit.enable", Boolean, ValueRule::Boolean),
-    of_broker("unclean.leader.election.enable", Boolean, ValueRule::Boolean),
+    of_broker("transaction.two.phase.commit.enable", Boolean, Rule::Boolean),
+    of_broker("unclean.leader.election.enable", Boolean, Rule::Boolean),
 ];
 
 const COMPRESSION_TYPE: &str = "compression.type";
@@ -172,19 +172,19 @@ pub(super) fn of_brokers(name: &str) -> Option<Setting> {
     find(&[OF_BROKERS], name).ok().copied()
 }
 
-const fn of_broker(name: &'static str, kind: ConfigKind, rule: ValueRule) -> Setting {
+const fn of_broker(name: &'static str, kind: ConfigKind, rule: Rule) -> Setting {
     setting(name, kind, "", rule, "Accepted for compatibility, without effect.")
 }
 
 const fn at_least(name: &'static str, kind: ConfigKind, min: i64) -> Setting {
-    of_broker(name, kind, ValueRule::Number { min, max: i64::MAX })
+    of_broker(name, kind, Rule::Number { min, max: i64::MAX })
 }
 
 const fn setting(
     name: &'static str,
     kind: ConfigKind,
     default: &'static str,
-    rule: ValueRule,
+    rule: Rule,
     documentation: &'static str,
 ) -> Setting {
     Setting { name, kind, default: DefaultValue::Text(default), rule, documentation }
@@ -197,7 +197,7 @@ const fn number(
     range: RangeInclusive<i64>,
     documentation: &'static str,
 ) -> Setting {
-    let rule = ValueRule::Number { min: *range.start(), max: *range.end() };
+    let rule = Rule::Number { min: *range.start(), max: *range.end() };
     Setting { name, kind, default: DefaultValue::Number(default), rule, documentation }
 }
 

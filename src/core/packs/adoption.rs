@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::packs::ObjectName;
+use crate::packs::Name;
 use crate::packs::ancestry::{Ancestry, offsets_behind};
 pub use crate::packs::ancestry::{Backups, KeptRecords};
 use crate::packs::backups::{Ranker, Ranking};
@@ -159,7 +159,7 @@ impl<'a> Evidence<'a> {
         let gone_needs = last_needs(bucket.claims(), self.ancestry.all, self.gone)?;
         let common_needs = needs_of(bucket.claims(), common)?;
         let later_packs = objects.keys().filter(|object| {
-            ObjectName::parse(object).is_some_and(|pack| self.adopted.contains(&pack.owner))
+            Name::parse(object).is_some_and(|pack| self.adopted.contains(&pack.owner))
                 && gone_needs.has(object)
                 && !common_needs.has(object)
                 && !self.heir_needs.has(object)

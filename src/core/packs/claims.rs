@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::packs::claim_names::{ClaimKind, ClaimName};
-use crate::packs::name::{ObjectName, Span};
+use crate::packs::name::{Name, Span};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Chain;
 
@@ -76,15 +76,12 @@ pub struct LiveObjects {
 
 impl LiveObjects {
     /// The names of the packs and indexes that the claim holds.
-    pub fn packs(&self) -> impl Iterator<Item = ObjectName> {
+    pub fn packs(&self) -> impl Iterator<Item = Name> {
         self.spans.iter().flat_map(|(group, span)| span.names(*group))
     }
 
     /// The packs and indexes of the claim that are absent from a listing of a bucket.
-    pub fn missing_packs<'a>(
-        &'a self,
-        objects: &'a Objects,
-    ) -> impl Iterator<Item = ObjectName> + 'a {
+    pub fn missing_packs<'a>(&'a self, objects: &'a Objects) -> impl Iterator<Item = Name> + 'a {
         self.packs().filter(|name| !objects.contains_key(&name.to_string()))
     }
 
@@ -142,7 +139,7 @@ impl Needs {
 
     /// Whether any of the claims holds the object with this name.
     pub fn has(&self, object: &str) -> bool {
-        match ObjectName::parse(object) {
+        match Name::parse(object) {
             Some(name) => self.packs.has(name),
             None => {
                 self.parts.contains(object)
@@ -157,7 +154,7 @@ impl Needs {
 pub struct Held {
     /// The first name of each range of objects, with the range's last number. No two ranges
     /// overlap.
-    spans: BTreeMap<ObjectName, u32>,
+    spans: BTreeMap<Name, u32>,
     /// By owner and Raft group, the number from which on all objects are held, since a running
     /// cluster may still add them. This is the lowest next number in any of the owner's claims.
     next: BTreeMap<u64, BTreeMap<RaftGroupId, u32>>,
@@ -166,7 +163,7 @@ pub struct Held {
 impl Held {
     /// Holds a range of objects, and merges it with the ranges that it overlaps.
     pub fn add(&mut self, group: RaftGroupId, Span { owner, token, mut first, mut last }: Span) {
-        let name = |number| ObjectName { owner, group, token, number };
+        let name = |number| Name { owner, group, token, number };
         while let Some((&other, &end)) = self.spans.range(name(0)..=name(last)).next_back()
             && end >= first
         {
@@ -186,8 +183,8 @@ impl Held {
     }
 
     /// Whether a claim lists this pack or index, or a running cluster may still add it.
-    pub fn has(&self, name: ObjectName) -> bool {
-        let span = self.spans.range(ObjectName { number: 0, ..name }..=name).next_back();
+    pub fn has(&self, name: Name) -> bool {
+        let span = self.spans.range(Name { number: 0, ..name }..=name).next_back();
         let is_listed = span.is_some_and(|(_, last)| name.number <= *last);
         let may_be_added = self
             .next
@@ -198,7 +195,7 @@ impl Held {
 
     /// The packs and indexes that the claims list by name, and that must therefore be in the
     /// bucket.
-    pub fn names(&self) -> impl Iterator<Item = ObjectName> {
+    pub fn names(&self) -> impl Iterator<Item = Name> {
         self.spans
             .iter()
             .flat_map(|(first, &last)| Span { last, ..first.span() }.names(first.group))

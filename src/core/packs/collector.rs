@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::packs::ObjectName;
+use crate::packs::Name;
 use crate::packs::backups::{self, JournalReach, Ranker, Ranking, Unreadable};
 use crate::packs::claim_names::{ClaimKind, ClaimName, family, is_split, since_adoption};
 use crate::packs::claims::{Claims, Halt, LiveObjects, Needs, Objects};
@@ -28,7 +28,7 @@ pub fn owner_of(object: &str) -> Option<u64> {
         [owner, "files", backup, number] => {
             hex(backup).and(number.parse::<u32>().ok()).and(hex(owner))
         }
-        _ => ObjectName::parse(object).map(|name| name.owner),
+        _ => Name::parse(object).map(|name| name.owner),
     }
 }
 

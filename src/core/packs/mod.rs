@@ -33,7 +33,7 @@ mod row;
 mod store;
 
 pub use list::{PackList, Use};
-pub use name::{ObjectName, Span};
+pub use name::{Name, Span};
 pub use record::{Pack, PackRecord, UploadedIndex};
 pub use store::{PackStore, UploadedEnd};
 

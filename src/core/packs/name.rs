@@ -7,7 +7,7 @@ use hutong_protocol::model::ids::RaftGroupId;
 
 /// The name under which a pack or an index is stored in the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ObjectName {
+pub struct Name {
     /// The random number that identifies the cluster which wrote the object. A restored cluster
     /// draws a new number.
     pub owner: u64,
@@ -29,18 +29,18 @@ pub struct Span {
     pub last: u32,
 }
 
-impl fmt::Display for ObjectName {
+impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}/{}/{:08}-{:016x}", self.owner, self.group, self.number, self.token)
     }
 }
 
-impl ObjectName {
+impl Name {
     /// Parses the name of a pack or an index. Returns `None` unless the text is exactly as Hutong
     /// would write it.
-    pub fn parse(text: &str) -> Option<ObjectName> {
+    pub fn parse(text: &str) -> Option<Name> {
         let mut parts = text.split(['/', '-']);
-        let name = ObjectName {
+        let name = Name {
             owner: u64::from_str_radix(parts.next()?, 16).ok()?,
             group: RaftGroupId(parts.next()?.parse().ok()?),
             number: parts.next()?.parse().ok()?,
@@ -59,8 +59,8 @@ impl ObjectName {
         out.extend([self.group.0, self.number].map(u32::to_le_bytes).as_flattened());
     }
 
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<ObjectName, DecodeError> {
-        Ok(ObjectName {
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Name, DecodeError> {
+        Ok(Name {
             owner: reader.u64()?,
             token: reader.u64()?,
             group: RaftGroupId(reader.u32()?),
@@ -71,12 +71,12 @@ impl ObjectName {
 
 impl Span {
     /// Builds the name of the object that has this number, and the range's owner and token.
-    pub fn name(self, group: RaftGroupId, number: u32) -> ObjectName {
-        ObjectName { owner: self.owner, group, token: self.token, number }
+    pub fn name(self, group: RaftGroupId, number: u32) -> Name {
+        Name { owner: self.owner, group, token: self.token, number }
     }
 
     /// The names of all objects in the range, in ascending order.
-    pub fn names(self, group: RaftGroupId) -> impl Iterator<Item = ObjectName> {
+    pub fn names(self, group: RaftGroupId) -> impl Iterator<Item = Name> {
         (self.first..=self.last).map(move |number| self.name(group, number))
     }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use crate::dense::Block;
 use crate::dense::block::bytes_of;
 use crate::journal::format::checksum;
-use crate::packs::name::ObjectName;
+use crate::packs::name::Name;
 use hutong_protocol::limits::ENTRY_BYTES_MAX;
 use hutong_protocol::model::codec::{
     DecodeError, Reader, put_list, put_option, read_all, read_list,
@@ -31,9 +31,9 @@ pub enum PackRecord {
     Owner(u64),
     /// A pack has been uploaded. If it `replaces` another pack, it has all live records of that
     /// pack.
-    Added { name: ObjectName, replaces: Option<u32>, at: Wallclock, pack: Pack },
+    Added { name: Name, replaces: Option<u32>, at: Wallclock, pack: Pack },
     /// An index has been uploaded, and may replace an older index.
-    Indexed { name: ObjectName, replaces: Option<u32>, index: UploadedIndex },
+    Indexed { name: Name, replaces: Option<u32>, index: UploadedIndex },
     /// The packs or indexes with these numbers are no longer live, and may be deleted.
     Dropped(Vec<u32>),
     /// These partitions have no live records in packs any more, so their packed ends are removed.
@@ -108,13 +108,13 @@ impl PackRecord {
             Ok(match reader.u8()? {
                 1 => PackRecord::Owner(reader.u64()?),
                 2 => PackRecord::Added {
-                    name: ObjectName::decode(reader)?,
+                    name: Name::decode(reader)?,
                     replaces: reader.option(Reader::u32)?,
                     at: Wallclock(reader.i64()?),
                     pack: Pack::decode(reader)?,
                 },
                 3 => PackRecord::Indexed {
-                    name: ObjectName::decode(reader)?,
+                    name: Name::decode(reader)?,
                     replaces: reader.option(Reader::u32)?,
                     index: UploadedIndex::decode(reader)?,
                 },
@@ -193,7 +193,7 @@ impl UploadedIndex {
 }
 
 /// Encodes an index of these packs, as the bytes that are uploaded to the bucket.
-pub fn encode_index(name: ObjectName, packs: &[Pack]) -> Vec<u8> {
+pub fn encode_index(name: Name, packs: &[Pack]) -> Vec<u8> {
     let mut out = INDEX_MAGIC.to_vec();
     name.encode(&mut out);
     put_list(&mut out, packs, |out, pack| pack.encode(out));
@@ -203,10 +203,10 @@ pub fn encode_index(name: ObjectName, packs: &[Pack]) -> Vec<u8> {
 
 /// Decodes the packs that an index lists. Returns `None` if the bytes are damaged, or belong to an
 /// index with another name.
-pub fn decode_index(name: ObjectName, object: &[u8]) -> Option<Vec<Pack>> {
+pub fn decode_index(name: Name, object: &[u8]) -> Option<Vec<Pack>> {
     let (body, _) =
         object.split_last_chunk().filter(|(body, crc)| checksum(body).to_le_bytes() == **crc)?;
     let mut reader = Reader::new(body.strip_prefix(INDEX_MAGIC)?);
-    ObjectName::decode(&mut reader).ok().filter(|own| *own == name)?;
+    Name::decode(&mut reader).ok().filter(|own| *own == name)?;
     read_list(&mut reader, usize::MAX, Pack::decode).ok()
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::packs::name::{ObjectName, Span};
+use crate::packs::name::{Name, Span};
 use crate::packs::record::{Pack, PackRecord, UploadedIndex};
 use crate::replicated;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_option, read_list};
@@ -83,7 +83,7 @@ impl PackStore {
         true
     }
 
-    fn add(&mut self, name: ObjectName, replaces: Option<u32>) {
+    fn add(&mut self, name: Name, replaces: Option<u32>) {
         self.next = name.number.saturating_add(1);
         match self.spans.values_mut().next_back() {
             Some(span) if span.name(name.group, span.last.saturating_add(1)) == name => {
@@ -123,7 +123,7 @@ impl PackStore {
     }
 
     /// The name in the bucket of the pack or index with this number, if that object is live.
-    pub fn name(&self, group: RaftGroupId, number: u32) -> Option<ObjectName> {
+    pub fn name(&self, group: RaftGroupId, number: u32) -> Option<Name> {
         Some(self.span_of(number)?.name(group, number))
     }
 

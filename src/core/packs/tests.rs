@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use crate::dense::Block;
 use crate::packs::claims::Held;
 use crate::packs::record::{decode_index, encode_index};
-use crate::packs::{ObjectName, Pack, PackList, PackRecord, PackStore, Span, UploadedIndex};
+use crate::packs::{Name, Pack, PackList, PackRecord, PackStore, Span, UploadedIndex};
 use crate::replicated::Store as _;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
@@ -17,8 +17,8 @@ use hutong_protocol::model::time::Wallclock;
 const KEY: PartitionKey = PartitionKey(3);
 const GROUP: RaftGroupId = RaftGroupId(1);
 
-fn name(number: u32) -> ObjectName {
-    ObjectName { owner: 7, group: GROUP, token: 9, number }
+fn name(number: u32) -> Name {
+    Name { owner: 7, group: GROUP, token: 9, number }
 }
 
 #[derive(Default)]
@@ -138,7 +138,7 @@ proptest! {
         }
         prop_assert!(held.names().eq(model.iter().copied()));
         for name in (0..50).map(name) {
-            let orphan = ObjectName { token: 10, ..name };
+            let orphan = Name { token: 10, ..name };
             prop_assert_eq!((held.has(name), held.has(orphan)), (model.contains(&name), false));
         }
     }
@@ -150,12 +150,10 @@ fn a_running_cluster_holds_all_that_it_may_still_add() {
     let added = RaftGroupId(2);
     held.add_future(7, &BTreeMap::from([(GROUP, 9), (added, 4)]));
     held.add_future(7, &BTreeMap::from([(GROUP, 5)]));
-    assert!(
-        held.has(name(5)) && !held.has(name(4)) && !held.has(ObjectName { owner: 8, ..name(5) })
-    );
-    assert!([added, RaftGroupId(3)].iter().all(|&group| held.has(ObjectName { group, ..name(0) })));
-    assert_eq!(ObjectName::parse(&name(5).to_string()), Some(name(5)));
-    assert_eq!(ObjectName::parse(&format!("{}-copy", name(5))), None);
+    assert!(held.has(name(5)) && !held.has(name(4)) && !held.has(Name { owner: 8, ..name(5) }));
+    assert!([added, RaftGroupId(3)].iter().all(|&group| held.has(Name { group, ..name(0) })));
+    assert_eq!(Name::parse(&name(5).to_string()), Some(name(5)));
+    assert_eq!(Name::parse(&format!("{}-copy", name(5))), None);
 }
 
 #[test]

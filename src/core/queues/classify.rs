@@ -12,7 +12,7 @@
 
 use std::ops::Range;
 
-use super::live::{Env, Live, NextRead, QueueReadKind, Rules};
+use super::live::{Env, Kind, Live, NextRead, Rules};
 use super::priority_level::PriorityLevel;
 use super::ranges::Ranges;
 use super::record::{DelayedRange, RangeState};
@@ -96,14 +96,14 @@ impl Live {
         covered: Range<i64>,
         batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
     ) -> u64 {
-        if step.kind == QueueReadKind::Keys {
+        if step.kind == Kind::Keys {
             return self.levels[step.level].read_keys(covered, batches);
         }
         let highest_level = self.levels.len() - 1;
         let level = &mut self.levels[step.level];
         let now = env.now.wallclock.0;
         let soon = now.saturating_add(HORIZON_MS);
-        let is_wake = step.kind == QueueReadKind::Wake;
+        let is_wake = step.kind == Kind::Wake;
         let start = if is_wake { step.offsets.start } else { level.next };
         // The delayed range that this call replaces or extends.
         let old = if is_wake {

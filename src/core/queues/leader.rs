@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::letters::Letters;
 use super::live::{Env, Live, Owner};
-use super::members::ShareMembers;
+use super::members::Members;
 use super::record::{QueueId, QueueRecord};
 use super::store::{Queue, QueueStore};
 use crate::replicated::{Batch, Caller, FollowUp, Outbox};
@@ -34,7 +34,7 @@ const RUN_BYTES: usize = 40;
 #[derive(Debug)]
 pub struct QueueLeader {
     /// The members of the share groups that this Raft group coordinates.
-    pub members: ShareMembers,
+    pub members: Members,
     pub bounds: QueueBounds,
     /// How many records of all queues wait for others with their keys.
     pub parked: u64,
@@ -59,7 +59,7 @@ impl QueueLeader {
     /// A leader that begins with the committed state of the queues.
     pub(crate) fn recover(
         store: &QueueStore,
-        members: ShareMembers,
+        members: Members,
         bounds: QueueBounds,
     ) -> QueueLeader {
         QueueLeader {

@@ -88,7 +88,7 @@ impl Want {
 
 /// The purpose for which a queue's records are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum QueueReadKind {
+pub enum Kind {
     /// To deliver records again that have failed before.
     Again,
     /// To deliver records for their final attempt.
@@ -105,10 +105,10 @@ pub enum QueueReadKind {
     Keys,
 }
 
-impl QueueReadKind {
+impl Kind {
     /// Whether the records go to a consumer.
     pub fn delivers(self) -> bool {
-        !matches!(self, QueueReadKind::Classify | QueueReadKind::Wake | QueueReadKind::Keys)
+        !matches!(self, Kind::Classify | Kind::Wake | Kind::Keys)
     }
 }
 
@@ -119,7 +119,7 @@ pub struct NextRead {
     /// differs after the read, the queue was reset meanwhile.
     pub number: u64,
     pub level: usize,
-    pub kind: QueueReadKind,
+    pub kind: Kind,
     pub offsets: Range<i64>,
     /// How many records may be acquired.
     pub records: usize,
@@ -369,8 +369,8 @@ impl Live {
     pub fn knows(&self, step: &NextRead) -> bool {
         // The queue may have been switched to order by key during the read.
         let fits = |chains: &Chains| match step.kind {
-            QueueReadKind::New => false,
-            kind => kind == QueueReadKind::Keys || chains.unread.count() == 0,
+            Kind::New => false,
+            kind => kind == Kind::Keys || chains.unread.count() == 0,
         };
         step.number == self.number && self.levels[step.level].chains.as_deref().is_none_or(fits)
     }
@@ -400,7 +400,7 @@ impl Live {
         if offsets.is_empty() {
             return;
         }
-        if step.kind == QueueReadKind::New && offsets.contains(&level.next) {
+        if step.kind == Kind::New && offsets.contains(&level.next) {
             level.skipped += size(&(level.next..offsets.end));
             level.pass(offsets.end);
         }
@@ -441,7 +441,7 @@ impl Live {
             if room == 0 {
                 return false;
             }
-            let is_alone = step.kind == QueueReadKind::Last;
+            let is_alone = step.kind == Kind::Last;
             if is_alone && !want.is_alone {
                 level.retries.on_last_fetch(level.now);
                 want.records = want.records.min(level.retries.portion());
@@ -452,7 +452,7 @@ impl Live {
                 Some(ready) => ready.remove(taken.clone()),
                 None => level.pass(taken.end),
             }
-            if step.kind == QueueReadKind::Again {
+            if step.kind == Kind::Again {
                 level.retries.round.start = taken.end;
             }
             let deliveries = before.saturating_add(1).min(i16::MAX as u16);
@@ -482,7 +482,7 @@ impl Live {
 
 /// The next read in one priority level.
 struct Turn {
-    kind: QueueReadKind,
+    kind: Kind,
     offsets: Range<i64>,
     /// How many records may be acquired from the read.
     records: usize,
@@ -501,7 +501,7 @@ fn next_turn(
     if let Some(chains) = &level.chains
         && let Some(offsets) = chains.unread.near(ALL, u64::MAX)
     {
-        return Some(Turn { kind: QueueReadKind::Keys, offsets, records: 0 });
+        return Some(Turn { kind: Kind::Keys, offsets, records: 0 });
     }
     let skipped = if level.skipped > records as u64 { level.skipped } else { 0 };
     let reach = |records: usize| records as u64 + skipped;
@@ -509,28 +509,22 @@ fn next_turn(
     if want.is_alone || !want.has_records {
         let records = records.min(level.retries.portion());
         let offsets = level.retries.last.near(ALL, reach(records));
-        last = offsets.map(|offsets| Turn { kind: QueueReadKind::Last, offsets, records });
+        last = offsets.map(|offsets| Turn { kind: Kind::Last, offsets, records });
     }
     if want.is_alone || (last.is_some() && !level.has_given_last) {
         return last;
     }
     let fresh = level.fresh.near(ALL, reach(records));
-    let fresh = fresh.map(|offsets| Turn { kind: QueueReadKind::Fresh, offsets, records });
+    let fresh = fresh.map(|offsets| Turn { kind: Kind::Fresh, offsets, records });
     let new = fresh.or_else(|| {
         Some(match level.next_unlisted(env).ok()?? {
-            Unlisted::DelayedRange(offsets) => {
-                Turn { kind: QueueReadKind::Wake, offsets, records: 0 }
-            }
+            Unlisted::DelayedRange(offsets) => Turn { kind: Kind::Wake, offsets, records: 0 },
             Unlisted::Unseen(offsets) if classifies => {
-                Turn { kind: QueueReadKind::Classify, offsets, records: 0 }
+                Turn { kind: Kind::Classify, offsets, records: 0 }
             }
             Unlisted::Unseen(offsets) => {
                 let count = size(&offsets).min(reach(records)) as i64;
-                Turn {
-                    kind: QueueReadKind::New,
-                    offsets: offsets.start..offsets.start + count,
-                    records,
-                }
+                Turn { kind: Kind::New, offsets: offsets.start..offsets.start + count, records }
             }
         })
     });
@@ -540,8 +534,5 @@ fn next_turn(
         Some(_) => want.retries.min(records),
     };
     let again = level.retries.next(reach(retries), level.now);
-    again
-        .map(|offsets| Turn { kind: QueueReadKind::Again, offsets, records: retries })
-        .or(new)
-        .or(last)
+    again.map(|offsets| Turn { kind: Kind::Again, offsets, records: retries }).or(new).or(last)
 }

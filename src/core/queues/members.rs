@@ -86,7 +86,7 @@ pub struct CoordinatorStart {
 
 /// The members of all share groups of one coordinator.
 #[derive(Debug)]
-pub struct ShareMembers {
+pub struct Members {
     /// When the coordinator began. A share group that is older may have members that the
     /// coordinator hasn't heard of yet.
     pub since: CoordinatorStart,
@@ -97,15 +97,9 @@ pub struct ShareMembers {
     next_expiry: Time,
 }
 
-impl ShareMembers {
-    pub(crate) fn new(since: CoordinatorStart) -> ShareMembers {
-        ShareMembers {
-            since,
-            groups: BTreeMap::new(),
-            joined: 0,
-            size: 0,
-            next_expiry: Time::NEVER,
-        }
+impl Members {
+    pub(crate) fn new(since: CoordinatorStart) -> Members {
+        Members { since, groups: BTreeMap::new(), joined: 0, size: 0, next_expiry: Time::NEVER }
     }
 
     /// A share group, if it has members.

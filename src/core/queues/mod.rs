@@ -47,7 +47,7 @@ pub use count::CountingRead;
 pub use jobs::FirstRanges;
 pub use leader::QueueLeader;
 pub use letters::{LetterSource, Letters};
-pub use live::{Counts, Env, Live, NextRead, Oldest, Owner, QueueReadKind, Rules, Want};
+pub use live::{Counts, Env, Kind, Live, NextRead, Oldest, Owner, Rules, Want};
 pub use priority_level::Bound;
 pub use record::{Edit, ImportedState, QueueId, QueueRecord};
 pub use store::{Footprint, Queue, QueueStore};

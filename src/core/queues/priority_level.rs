@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::chains::{Chains, Parked};
 use super::count::Tallies;
-use super::live::{Env, QueueReadKind};
+use super::live::{Env, Kind};
 use super::ranges::{Ranges, size};
 use super::record::{DelayedRange, Edit, GIVEN_BACK, LetterCause, RangeState};
 use super::retries::Retries;
@@ -208,11 +208,11 @@ impl PriorityLevel {
 
     /// The due records from which a read of this kind delivers. `None` if the read is for another
     /// purpose, or for records that the priority level doesn't track one by one.
-    pub fn source(&mut self, kind: QueueReadKind) -> Option<&mut Ranges<u16>> {
+    pub fn source(&mut self, kind: Kind) -> Option<&mut Ranges<u16>> {
         match kind {
-            QueueReadKind::Again => Some(&mut self.retries.again),
-            QueueReadKind::Last => Some(&mut self.retries.last),
-            QueueReadKind::Fresh => Some(&mut self.fresh),
+            Kind::Again => Some(&mut self.retries.again),
+            Kind::Last => Some(&mut self.retries.last),
+            Kind::Fresh => Some(&mut self.fresh),
             _ => None,
         }
     }

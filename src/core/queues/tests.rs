@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::members::{CoordinatorStart, ShareMembers};
+use super::members::{CoordinatorStart, Members};
 use super::ranges::Ranges;
 use super::record::RangeState;
 use super::*;
@@ -94,7 +94,7 @@ impl QueueWorld {
         let store = QueueStore::default();
         let now = Now { time: Time(0), wallclock: Wallclock(1 << 40) };
         let mut leader =
-            QueueLeader::recover(&store, ShareMembers::new(CoordinatorStart::default()), BOUNDS);
+            QueueLeader::recover(&store, Members::new(CoordinatorStart::default()), BOUNDS);
         assert!(leader.begin(&store, ID, 1, levels, 0));
         let (batches, model) = Default::default();
         QueueWorld { now, latest: 0, log_start: 0, is_ordered, batches, model, store, leader }
@@ -160,7 +160,7 @@ impl QueueWorld {
                     .take(batches_max);
                 let covered = step.offsets.start..read.clone().last().unwrap().1.last_offset() + 1;
                 match step.kind {
-                    QueueReadKind::Classify | QueueReadKind::Wake | QueueReadKind::Keys => {
+                    Kind::Classify | Kind::Wake | Kind::Keys => {
                         _ = live.classify(
                             env,
                             &step,
@@ -261,7 +261,7 @@ impl QueueWorld {
                 assert_eq!(loaded, self.store);
                 self.leader = QueueLeader::recover(
                     &self.store,
-                    ShareMembers::new(CoordinatorStart::default()),
+                    Members::new(CoordinatorStart::default()),
                     BOUNDS,
                 );
                 self.model.values_mut().for_each(|record| record.lock = None);

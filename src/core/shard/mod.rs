@@ -14,7 +14,7 @@ use crate::shard::api::Apis;
 use crate::shard::api::random::Random;
 use crate::shard::boundary::input::Input;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::clients::Clients;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::layout::groups_of_shard;
@@ -76,7 +76,7 @@ pub struct Shard {
     workspace: Workspace,
     metrics: ShardMetrics,
     serving: Serving,
-    state: Lifecycle,
+    state: State,
     /// Whether this turn has left work undone. The next turn is then due at once.
     again: bool,
 }
@@ -124,7 +124,7 @@ impl Shard {
             workspace: Workspace::default(),
             metrics: ShardMetrics::default(),
             serving: Serving::default(),
-            state: Lifecycle::Starting,
+            state: State::Starting,
             again: true,
             config,
         })

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::words::TransactionPart;
+use super::words::Part;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 
@@ -19,7 +19,7 @@ pub(super) struct Admissions(BTreeMap<(RaftGroupId, u64), Admission>);
 
 #[derive(Debug, Default)]
 struct Admission {
-    parts: BTreeSet<TransactionPart>,
+    parts: BTreeSet<Part>,
     /// When this leader took over the transaction from an earlier leader. Admissions aren't
     /// recorded, so it doesn't know for which parts the earlier leader has admitted the group.
     taken_over_at: Option<Time>,
@@ -27,7 +27,7 @@ struct Admission {
 
 impl Admissions {
     /// Notes that a group may write to these parts in a transaction.
-    pub fn note(&mut self, group: RaftGroupId, number: u64, parts: &[TransactionPart]) {
+    pub fn note(&mut self, group: RaftGroupId, number: u64, parts: &[Part]) {
         self.0.entry((group, number)).or_default().parts.extend(parts);
     }
 
@@ -46,7 +46,7 @@ impl Admissions {
     /// leader's unknown admissions count unless this leader had taken over by that time.
     pub fn groups_of(
         &self,
-        parts: &[TransactionPart],
+        parts: &[Part],
         unmoved_at: Option<Time>,
     ) -> impl Iterator<Item = RaftGroupId> {
         let admitted = self.0.iter().filter(move |(_, admission)| {

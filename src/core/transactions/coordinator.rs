@@ -5,14 +5,12 @@ use std::rc::Rc;
 
 use super::admissions::Admissions;
 use super::id_state::{IdState, Novelty, Phase, Rise};
-use super::leader::{TransactionContext, TransactionLeader};
-use super::message::{Enrolment, ParticipantRequestId, TransactionMessage};
+use super::leader::{Context, TransactionLeader};
+use super::message::{Asker, Enrolment, Message};
 use super::outbox::{TransactionFollowUp, TransactionOutbox, TransactionStep, Waiter};
 use super::record::TransactionRecord;
 use super::timers::{Clock, REPEAT_MS};
-use super::words::{
-    Caller, Outcome, Producer, Protocol, TransactionAnswer, TransactionPart, TransactionRefusal,
-};
+use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
 use hutong_protocol::limits::{
     OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_OUTCOMES_OWED_MAX, TRANSACTION_PARTS_MAX,
     TRANSACTION_WAIT_MS, TRANSACTIONAL_IDS_MAX,
@@ -30,7 +28,7 @@ const EPOCH_LAST: i16 = i16::MAX - 8;
 pub(super) struct LiveId {
     pub id: Rc<str>,
     pub state: IdState,
-    pub parts: BTreeSet<TransactionPart>,
+    pub parts: BTreeSet<Part>,
     pub admissions: Admissions,
     pub clock: Clock,
     pub waiters: Vec<Waiter>,
@@ -105,7 +103,7 @@ impl LiveId {
         };
         for waiter in self.waiters.extract_if(.., is_free) {
             self.heir.take_if(|heir| *heir == waiter.caller);
-            outbox.answer(waiter.caller, TransactionAnswer::Done(waiter.producer));
+            outbox.answer(waiter.caller, Answer::Done(waiter.producer));
         }
     }
 
@@ -132,7 +130,7 @@ impl LiveId {
     }
 
     /// Gives the producer the next epoch, or a new producer id if its epochs are used up.
-    fn raise(&mut self, rise: Option<Rise>, context: &mut TransactionContext<'_>) {
+    fn raise(&mut self, rise: Option<Rise>, context: &mut Context<'_>) {
         let former = self.state.producer;
         let fresh = if former.epoch >= context.epoch_max { (context.producer_id)() } else { None };
         self.state.producer = match fresh {
@@ -163,7 +161,7 @@ impl TransactionLeader {
         id: &str,
         named: Option<Producer>,
         timeout_ms: u32,
-        context: &mut TransactionContext<'_>,
+        context: &mut Context<'_>,
     ) {
         let done = match self.ids.contains_key(id) {
             true => self.renew(caller, id, named, timeout_ms, context),
@@ -174,16 +172,11 @@ impl TransactionLeader {
         self.answer_when_confirmed(caller, id, done.map(|()| groups), context.now);
     }
 
-    fn create(
-        &mut self,
-        id: &str,
-        timeout_ms: u32,
-        context: &mut TransactionContext,
-    ) -> Result<(), TransactionRefusal> {
+    fn create(&mut self, id: &str, timeout_ms: u32, context: &mut Context) -> Result<(), Fault> {
         if self.ids.len() >= TRANSACTIONAL_IDS_MAX {
-            return Err(TransactionRefusal::TooMany);
+            return Err(Fault::TooMany);
         }
-        let producer_id = (context.producer_id)().ok_or(TransactionRefusal::Busy)?;
+        let producer_id = (context.producer_id)().ok_or(Fault::Busy)?;
         let now = context.now;
         let state = IdState::new(producer_id, timeout_ms, now.wallclock);
         let mut live = LiveId::new(id.into(), state, now);
@@ -199,9 +192,9 @@ impl TransactionLeader {
         id: &str,
         named: Option<Producer>,
         timeout_ms: u32,
-        context: &mut TransactionContext<'_>,
-    ) -> Result<(), TransactionRefusal> {
-        let live = self.ids.get_mut(id).ok_or(TransactionRefusal::UnknownProducer)?;
+        context: &mut Context<'_>,
+    ) -> Result<(), Fault> {
+        let live = self.ids.get_mut(id).ok_or(Fault::UnknownProducer)?;
         if live.state.judge_init(named)? == Novelty::Repeated {
             return Ok(());
         }
@@ -211,12 +204,12 @@ impl TransactionLeader {
             // An earlier InitProducerId still waits, so no client knows the present epoch. Give
             // that epoch to this request instead, so that retries don't use up epochs.
             Some(earlier) => {
-                self.outbox.answer(earlier, TransactionAnswer::Refused(TransactionRefusal::Busy));
+                self.outbox.answer(earlier, Answer::Refused(Fault::Busy));
                 live.record(&mut self.outbox);
             }
             None => self.decide(id, EndDecision::Init { is_same: named.is_some() }, context),
         }
-        let live = self.ids.get_mut(id).ok_or(TransactionRefusal::UnknownProducer)?;
+        let live = self.ids.get_mut(id).ok_or(Fault::UnknownProducer)?;
         live.heir = named.is_none().then_some(caller);
         Ok(())
     }
@@ -254,7 +247,7 @@ impl TransactionLeader {
         &mut self,
         caller: Caller,
         id: &str,
-        groups: Result<Vec<RaftGroupId>, TransactionRefusal>,
+        groups: Result<Vec<RaftGroupId>, Fault>,
         now: Now,
     ) {
         let then = groups.map(|groups| {
@@ -267,9 +260,11 @@ impl TransactionLeader {
                 Waiter { caller, producer, groups, number, until },
             ))
         });
-        self.outbox.then(then.unwrap_or_else(|fault| {
-            TransactionFollowUp::Answer(caller, TransactionAnswer::Refused(fault))
-        }));
+        self.outbox.then(
+            then.unwrap_or_else(|fault| {
+                TransactionFollowUp::Answer(caller, Answer::Refused(fault))
+            }),
+        );
     }
 
     /// Adds participants and parts to the transaction, and opens it if necessary.
@@ -278,12 +273,12 @@ impl TransactionLeader {
         enrolment: &Enrolment<'_>,
         groups: &[RaftGroupId],
         now: Now,
-    ) -> Result<&mut LiveId, TransactionRefusal> {
-        let live = self.ids.get_mut(enrolment.id).ok_or(TransactionRefusal::UnknownProducer)?;
+    ) -> Result<&mut LiveId, Fault> {
+        let live = self.ids.get_mut(enrolment.id).ok_or(Fault::UnknownProducer)?;
         live.state.check(enrolment.producer)?;
         let owed = groups.iter().map(|group| live.state.owed_to(*group).count()).max();
         if owed >= Some(TRANSACTION_OUTCOMES_OWED_MAX) || live.state.producer.epoch == i16::MAX {
-            return Err(TransactionRefusal::Busy);
+            return Err(Fault::Busy);
         }
         let named = if enrolment.protocol == Protocol::V1 { enrolment.parts } else { &[] };
         let parts: Vec<_> =
@@ -291,7 +286,7 @@ impl TransactionLeader {
         if live.parts.len() + parts.len() > TRANSACTION_PARTS_MAX
             || self.parts + parts.len() > OPEN_TRANSACTION_PARTS_MAX
         {
-            return Err(TransactionRefusal::TooMany);
+            return Err(Fault::TooMany);
         }
         let begins = live.state.phase != Phase::Ongoing;
         let known = live.state.groups.len();
@@ -323,25 +318,23 @@ impl TransactionLeader {
         group: RaftGroupId,
         enrolment: &Enrolment<'_>,
         now: Now,
-    ) -> Result<&LiveId, TransactionRefusal> {
+    ) -> Result<&LiveId, Fault> {
         if enrolment.protocol == Protocol::V2 {
             return Ok(self.join(enrolment, &[group], now)?);
         }
-        let live = self.ids.get(enrolment.id).ok_or(TransactionRefusal::UnknownProducer)?;
+        let live = self.ids.get(enrolment.id).ok_or(Fault::UnknownProducer)?;
         live.state.check(enrolment.producer)?;
         let is_added = enrolment.parts.iter().all(|part| live.parts.contains(part));
         let is_known = live.state.groups.contains(&group);
         // The Raft group isn't a participant yet. That is fine if the partition has moved to it
         // since the producer added the partition.
         let has_moved = live.state.phase == Phase::Ongoing
-            && matches!(enrolment.parts.first(), Some(TransactionPart::Partition(_)));
+            && matches!(enrolment.parts.first(), Some(Part::Partition(_)));
         let is_own = group == self.outbox.own.group;
         let live = match is_added {
-            true if is_known => {
-                self.ids.get_mut(enrolment.id).ok_or(TransactionRefusal::UnknownProducer)?
-            }
+            true if is_known => self.ids.get_mut(enrolment.id).ok_or(Fault::UnknownProducer)?,
             true if has_moved => self.join(enrolment, &[group], now)?,
-            _ => return Err(TransactionRefusal::NotAdded),
+            _ => return Err(Fault::NotAdded),
         };
         if !is_own {
             live.admissions.note(group, live.state.number, enrolment.parts);
@@ -357,9 +350,9 @@ impl TransactionLeader {
         producer: Producer,
         number: u64,
         now: Now,
-    ) -> Result<(), TransactionRefusal> {
+    ) -> Result<(), Fault> {
         if !self.is_open(id, producer) || self.ids[id].state.number != number {
-            return Err(TransactionRefusal::WrongState);
+            return Err(Fault::WrongState);
         }
         let enrolment = Enrolment { id, producer, protocol: Protocol::V2, parts: &[] };
         self.join(&enrolment, &[group], now).map(drop)
@@ -371,20 +364,20 @@ impl TransactionLeader {
     pub(super) fn tell_admission(
         &mut self,
         from: RaftGroupId,
-        asker: ParticipantRequestId,
+        asker: Asker,
         proven: Term,
         id: &Rc<str>,
         producer: Producer,
-        admitted: Result<(), TransactionRefusal>,
+        admitted: Result<(), Fault>,
     ) {
         let (message, recorded) = match admitted.map(|()| &self.ids[id]) {
             Ok(LiveId { state, recorded, .. }) => {
                 let number = state.number;
                 let timeout_ms = state.timeout_ms;
                 let owed = state.owed_to(from).collect();
-                (TransactionMessage::Admit { asker, number, timeout_ms, owed }, Some(*recorded))
+                (Message::Admit { asker, number, timeout_ms, owed }, Some(*recorded))
             }
-            Err(fault) => (TransactionMessage::Refuse { asker, fault }, None),
+            Err(fault) => (Message::Refuse { asker, fault }, None),
         };
         match proven == self.term() && recorded.is_some_and(|batch| self.outbox.is_applied(batch)) {
             true => self.outbox.send(from, id, producer, message),
@@ -414,47 +407,38 @@ impl TransactionLeader {
         &mut self,
         caller: Caller,
         EndRequest { id, producer: named, connection, commit, protocol, began }: EndRequest<'_>,
-        context: &mut TransactionContext<'_>,
+        context: &mut Context<'_>,
     ) {
         let may_be_late = protocol == Protocol::V1 && self.doubts(id, named, connection);
-        let verdict =
-            self.ids.get_mut(id).ok_or(TransactionRefusal::UnknownProducer).and_then(|live| {
-                let verdict = live.state.judge_end(named, commit, protocol)?;
-                let open_since = (live.state.phase == Phase::Ongoing).then_some(live.state.since);
-                if began.is_some() && began != open_since && verdict == Novelty::New {
-                    return Err(TransactionRefusal::WrongState);
-                }
-                if protocol == Protocol::V1 {
-                    live.connection = Some(connection);
-                } else if live.state.has_committed_in_epoch() && live.connection != Some(connection)
-                {
-                    // A tool wants to abort a transaction that has committed meanwhile. The only
-                    // valid abort without an open transaction here is that of a producer which has
-                    // just changed to version 2, and that one comes over the producer's own
-                    // connection.
-                    return Err(TransactionRefusal::WrongState);
-                }
-                // Refuse a request that may be stale. A client that still uses the connection
-                // retries.
-                if may_be_late { Err(TransactionRefusal::Unproven) } else { Ok(verdict) }
-            });
+        let verdict = self.ids.get_mut(id).ok_or(Fault::UnknownProducer).and_then(|live| {
+            let verdict = live.state.judge_end(named, commit, protocol)?;
+            let open_since = (live.state.phase == Phase::Ongoing).then_some(live.state.since);
+            if began.is_some() && began != open_since && verdict == Novelty::New {
+                return Err(Fault::WrongState);
+            }
+            if protocol == Protocol::V1 {
+                live.connection = Some(connection);
+            } else if live.state.has_committed_in_epoch() && live.connection != Some(connection) {
+                // A tool wants to abort a transaction that has committed meanwhile. The only
+                // valid abort without an open transaction here is that of a producer which has
+                // just changed to version 2, and that one comes over the producer's own
+                // connection.
+                return Err(Fault::WrongState);
+            }
+            // Refuse a request that may be stale. A client that still uses the connection
+            // retries.
+            if may_be_late { Err(Fault::Unproven) } else { Ok(verdict) }
+        });
         if verdict == Ok(Novelty::New) {
             self.decide(id, EndDecision::Asked { commit, protocol }, context);
         }
-        let done = |_| TransactionAnswer::Done(self.ids[id].state.producer);
-        self.outbox.then(TransactionFollowUp::Answer(
-            caller,
-            verdict.map_or_else(TransactionAnswer::Refused, done),
-        ));
+        let done = |_| Answer::Done(self.ids[id].state.producer);
+        self.outbox
+            .then(TransactionFollowUp::Answer(caller, verdict.map_or_else(Answer::Refused, done)));
     }
 
     /// Ends the open transaction, if there is one, and raises the epoch if that kind of end does.
-    pub(super) fn decide(
-        &mut self,
-        id: &str,
-        end: EndDecision,
-        context: &mut TransactionContext<'_>,
-    ) {
+    pub(super) fn decide(&mut self, id: &str, end: EndDecision, context: &mut Context<'_>) {
         let Some(live) = self.ids.get_mut(id) else { return };
         let mut producer = live.state.producer;
         let was_open = live.state.phase == Phase::Ongoing;
@@ -484,12 +468,7 @@ impl TransactionLeader {
         };
         self.participant.tell_askers(outcome, &mut self.outbox);
         for group in others {
-            self.outbox.then_send(
-                group,
-                &live.id,
-                producer,
-                TransactionMessage::Outcome { number, commit },
-            );
+            self.outbox.then_send(group, &live.id, producer, Message::Outcome { number, commit });
         }
         if was_open {
             let timed_out = end == EndDecision::Forced { timed_out: true };
@@ -520,11 +499,10 @@ impl TransactionLeader {
         producer: Producer,
         number: u64,
         abort: bool,
-        context: &mut TransactionContext<'_>,
+        context: &mut Context<'_>,
     ) {
         let state = self.ids.get(id).map(|live| &live.state);
-        let is_ours =
-            |state: &&IdState| state.check(producer) != Err(TransactionRefusal::UnknownProducer);
+        let is_ours = |state: &&IdState| state.check(producer) != Err(Fault::UnknownProducer);
         let last = state.filter(is_ours).filter(|state| state.number == number);
         if last.is_some_and(|state| state.groups.contains(&from)) {
             if abort {
@@ -537,12 +515,7 @@ impl TransactionLeader {
             // has ended it meanwhile, or the two journals were restored from different moments. In
             // the second case it would stay open for ever, so send an outcome.
             let commit = last.is_some_and(|state| state.phase == Phase::Committed);
-            self.outbox.then_send(
-                from,
-                id,
-                producer,
-                TransactionMessage::Outcome { number, commit },
-            );
+            self.outbox.then_send(from, id, producer, Message::Outcome { number, commit });
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The state of one transactional id, and Kafka's rules for the requests that name it.
 
-use super::words::{Outcome, Producer, Protocol, TransactionRefusal};
+use super::words::{Fault, Outcome, Producer, Protocol};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Wallclock;
 
@@ -74,24 +74,21 @@ impl IdState {
     }
 
     /// Checks that a request comes from the present producer.
-    pub(super) fn check(&self, named: Producer) -> Result<(), TransactionRefusal> {
+    pub(super) fn check(&self, named: Producer) -> Result<(), Fault> {
         let was_ours = self.former.is_some_and(|(former, _)| former.id == named.id);
         match named == self.producer {
             true => Ok(()),
-            false if named.id == self.producer.id || was_ours => Err(TransactionRefusal::Fenced),
-            false => Err(TransactionRefusal::UnknownProducer),
+            false if named.id == self.producer.id || was_ours => Err(Fault::Fenced),
+            false => Err(Fault::UnknownProducer),
         }
     }
 
     /// Checks InitProducerId, and tells a new request from a retry. The epoch is compared in every
     /// phase, so that a fenced instance can't abort the transaction of its successor.
-    pub(super) fn judge_init(
-        &self,
-        named: Option<Producer>,
-    ) -> Result<Novelty, TransactionRefusal> {
+    pub(super) fn judge_init(&self, named: Option<Producer>) -> Result<Novelty, Fault> {
         match named {
             Some(named) if self.rise_from(named).is_some() => Ok(Novelty::Repeated),
-            Some(named) if named != self.producer => Err(TransactionRefusal::Fenced),
+            Some(named) if named != self.producer => Err(Fault::Fenced),
             _ => Ok(Novelty::New),
         }
     }
@@ -102,10 +99,9 @@ impl IdState {
         named: Producer,
         commit: bool,
         protocol: Protocol,
-    ) -> Result<Novelty, TransactionRefusal> {
+    ) -> Result<Novelty, Fault> {
         let ended_so = self.phase == if commit { Phase::Committed } else { Phase::Aborted };
-        let repeated =
-            if ended_so { Ok(Novelty::Repeated) } else { Err(TransactionRefusal::WrongState) };
+        let repeated = if ended_so { Ok(Novelty::Repeated) } else { Err(Fault::WrongState) };
         match (self.rise_from(named), protocol) {
             // Flink repeats a commit from another process, which may use the other protocol.
             (Some(Rise::End), _) => return repeated,
@@ -115,7 +111,7 @@ impl IdState {
         match protocol {
             _ if self.phase == Phase::Ongoing => Ok(Novelty::New),
             Protocol::V1 => repeated,
-            Protocol::V2 if commit => Err(TransactionRefusal::WrongState),
+            Protocol::V2 if commit => Err(Fault::WrongState),
             // An abort is valid even without an open transaction, since the client can't know
             // whether one of its batches is still on the way. The new epoch fences that batch.
             Protocol::V2 => Ok(Novelty::New),

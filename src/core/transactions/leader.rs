@@ -5,12 +5,12 @@ use std::rc::Rc;
 
 use super::coordinator::LiveId;
 use super::id_state::Phase;
-use super::message::{Enrolment, Envelope, ParticipantRequestId, TransactionMessage};
+use super::message::{Asker, Enrolment, Envelope, Message};
 use super::outbox::{Ending, Sender, TransactionOutbox, TransactionStep};
 use super::participant::Participant;
 use super::store::TransactionStore;
 use super::timers::Timers;
-use super::words::{Caller, Outcome, TransactionAnswer};
+use super::words::{Answer, Caller, Outcome};
 use crate::replicated::Batch;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
@@ -35,7 +35,7 @@ pub struct TransactionLeader {
 }
 
 /// The time, settings and resources that a leader's decisions depend on.
-pub struct TransactionContext<'a> {
+pub struct Context<'a> {
     pub now: Now,
     /// How long an unused id is kept.
     pub id_expiration_ms: i64,
@@ -106,70 +106,46 @@ impl TransactionLeader {
     }
 
     /// Handles a message of another group's leader.
-    pub fn receive(&mut self, envelope: Envelope, context: &mut TransactionContext<'_>) {
+    pub fn receive(&mut self, envelope: Envelope, context: &mut Context<'_>) {
         if !self.outbox.has_room() {
             // The disk doesn't keep up. The sender repeats the message.
             return;
         }
         let Envelope { from, term, id, producer, message } = envelope;
         match message {
-            TransactionMessage::Admit { asker, .. }
-            | TransactionMessage::Refuse { asker, .. }
-            | TransactionMessage::Partitions { asker, .. }
+            Message::Admit { asker, .. }
+            | Message::Refuse { asker, .. }
+            | Message::Partitions { asker, .. }
                 if asker.term != self.term() => {}
-            TransactionMessage::Enrol { .. } | TransactionMessage::Inherit { .. }
-                if context.is_disk_full => {}
-            TransactionMessage::Enrol { caller, proven, protocol, parts } => {
+            Message::Enrol { .. } | Message::Inherit { .. } if context.is_disk_full => {}
+            Message::Enrol { caller, proven, protocol, parts } => {
                 let enrolment = Enrolment { id: &id, producer, protocol, parts: &parts };
                 let admitted = self.admit(from, &enrolment, context.now).map(drop);
-                self.tell_admission(
-                    from,
-                    ParticipantRequestId { term, caller },
-                    proven,
-                    &id,
-                    producer,
-                    admitted,
-                );
+                self.tell_admission(from, Asker { term, caller }, proven, &id, producer, admitted);
             }
-            TransactionMessage::Inherit { caller, proven, number } => {
+            Message::Inherit { caller, proven, number } => {
                 let admitted = self.admit_heir(from, &id, producer, number, context.now);
-                self.tell_admission(
-                    from,
-                    ParticipantRequestId { term, caller },
-                    proven,
-                    &id,
-                    producer,
-                    admitted,
-                );
+                self.tell_admission(from, Asker { term, caller }, proven, &id, producer, admitted);
             }
-            TransactionMessage::Admit { asker, number, timeout_ms, owed } => {
+            Message::Admit { asker, number, timeout_ms, owed } => {
                 owed.into_iter().for_each(|outcome| self.on_outcome(from, term, &id, outcome));
                 self.on_admit(term, producer.id, asker.caller, number, timeout_ms, context.now);
             }
-            TransactionMessage::Refuse { asker, fault } => {
-                self.on_refuse(producer.id, asker.caller, fault)
-            }
-            TransactionMessage::Outcome { number, commit } => {
+            Message::Refuse { asker, fault } => self.on_refuse(producer.id, asker.caller, fault),
+            Message::Outcome { number, commit } => {
                 self.on_outcome(from, term, &id, Outcome { producer, number, commit });
             }
-            TransactionMessage::Confirm { number } => {
-                self.on_confirm(from, &id, producer.id, number)
-            }
-            TransactionMessage::Remind { number, abort } => {
+            Message::Confirm { number } => self.on_confirm(from, &id, producer.id, number),
+            Message::Remind { number, abort } => {
                 self.on_remind(from, &id, producer, number, abort, context);
             }
-            TransactionMessage::Describe { caller } => {
-                let asker = ParticipantRequestId { term, caller };
+            Message::Describe { caller } => {
+                let asker = Asker { term, caller };
                 let keys = self.participant.written(producer.id);
-                self.outbox.send(
-                    from,
-                    &id,
-                    producer,
-                    TransactionMessage::Partitions { asker, keys },
-                );
+                self.outbox.send(from, &id, producer, Message::Partitions { asker, keys });
             }
-            TransactionMessage::Partitions { asker, keys } => {
-                self.outbox.answer(asker.caller, TransactionAnswer::Partitions(producer.id, keys));
+            Message::Partitions { asker, keys } => {
+                self.outbox.answer(asker.caller, Answer::Partitions(producer.id, keys));
             }
         }
     }
@@ -179,12 +155,7 @@ impl TransactionLeader {
     pub fn describe(&mut self, caller: Caller, id: &str) -> usize {
         let Some(live) = self.ids.get(id) else { return 0 };
         for group in &live.state.groups {
-            self.outbox.send(
-                *group,
-                &live.id,
-                live.state.producer,
-                TransactionMessage::Describe { caller },
-            );
+            self.outbox.send(*group, &live.id, live.state.producer, Message::Describe { caller });
         }
         live.state.groups.len()
     }
@@ -220,7 +191,7 @@ impl TransactionLeader {
     }
 
     /// The answers that are due.
-    pub(crate) fn take_answers(&mut self) -> Vec<(Caller, TransactionAnswer)> {
+    pub(crate) fn take_answers(&mut self) -> Vec<(Caller, Answer)> {
         self.outbox.take_answers()
     }
 

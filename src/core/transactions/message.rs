@@ -5,9 +5,7 @@
 
 use std::rc::Rc;
 
-use super::words::{
-    Caller, Outcome, Producer, Protocol, TransactionPart, TransactionRefusal, read_id,
-};
+use super::words::{Caller, Fault, Outcome, Part, Producer, Protocol, read_id};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_all, read_list};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
@@ -19,7 +17,7 @@ pub struct Envelope {
     pub term: Term,
     pub id: Rc<str>,
     pub producer: Producer,
-    pub message: TransactionMessage,
+    pub message: Message,
 }
 
 /// A producer's request to write to partitions or offsets of one Raft group in its transaction.
@@ -28,32 +26,32 @@ pub struct Enrolment<'a> {
     pub id: &'a str,
     pub producer: Producer,
     pub protocol: Protocol,
-    pub parts: &'a [TransactionPart],
+    pub parts: &'a [Part],
 }
 
 /// Identifies the participant's request that a coordinator's reply is for. It includes the term,
 /// since a `Caller` is only unique within one leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ParticipantRequestId {
+pub struct Asker {
     pub term: Term,
     pub caller: Caller,
 }
 
 /// A message from one group's leader to another's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TransactionMessage {
+pub enum Message {
     /// To the coordinator: may the producer write to the sender's Raft group? `proven` is a term in
     /// which the coordinator is known to have led after the sender became leader, or 0.
-    Enrol { caller: Caller, proven: Term, protocol: Protocol, parts: Vec<TransactionPart> },
+    Enrol { caller: Caller, proven: Term, protocol: Protocol, parts: Vec<Part> },
     /// To the coordinator: a partition with records of this open transaction is moving here, so the
     /// outcome must come here, too. It is answered like `Enrol`, and begins no transaction.
     Inherit { caller: Caller, proven: Term, number: u64 },
     /// From the coordinator to a participant: the producer may write to the participant's Raft
     /// group, once the ends of the earlier transactions in `owed` are written there.
-    Admit { asker: ParticipantRequestId, number: u64, timeout_ms: u32, owed: Vec<Outcome> },
+    Admit { asker: Asker, number: u64, timeout_ms: u32, owed: Vec<Outcome> },
     /// From the coordinator to a participant: the producer may not write to the participant's Raft
     /// group.
-    Refuse { asker: ParticipantRequestId, fault: TransactionRefusal },
+    Refuse { asker: Asker, fault: Fault },
     /// To a participant: the transaction has ended.
     Outcome { number: u64, commit: bool },
     /// To the coordinator: the outcome of this transaction is durable in the sender's Raft group.
@@ -63,7 +61,7 @@ pub enum TransactionMessage {
     /// To a participant: in which partitions does the open transaction have records?
     Describe { caller: Caller },
     /// To the coordinator: the answer to `Describe`.
-    Partitions { asker: ParticipantRequestId, keys: Vec<PartitionKey> },
+    Partitions { asker: Asker, keys: Vec<PartitionKey> },
 }
 
 impl Envelope {
@@ -84,80 +82,75 @@ impl Envelope {
                 term: Term(reader.u64()?),
                 id: read_id(reader)?,
                 producer: Producer::decode(reader)?,
-                message: TransactionMessage::decode(reader)?,
+                message: Message::decode(reader)?,
             })
         })
     }
 }
 
-impl TransactionMessage {
+impl Message {
     fn encode(&self, out: &mut Vec<u8>) {
         let mut begin = |kind: u8, numbers: &[u64]| {
             out.push(kind);
             numbers.iter().for_each(|number| out.extend(number.to_le_bytes()));
         };
         match self {
-            TransactionMessage::Enrol { caller, proven, protocol, parts } => {
+            Message::Enrol { caller, proven, protocol, parts } => {
                 begin(1, &[caller.0, proven.0]);
                 out.push((*protocol == Protocol::V2).into());
                 put_list(out, parts, |out, part| part.encode(out));
             }
-            TransactionMessage::Admit { asker, number, timeout_ms, owed } => {
+            Message::Admit { asker, number, timeout_ms, owed } => {
                 begin(2, &[asker.term.0, asker.caller.0, *number]);
                 out.extend(timeout_ms.to_le_bytes());
                 put_list(out, owed, |out, outcome| outcome.encode(out));
             }
-            TransactionMessage::Refuse { asker, fault } => {
+            Message::Refuse { asker, fault } => {
                 begin(3, &[asker.term.0, asker.caller.0]);
                 out.push(*fault as u8);
             }
-            TransactionMessage::Outcome { number, commit } => {
+            Message::Outcome { number, commit } => {
                 begin(4, &[*number]);
                 out.push((*commit).into());
             }
-            TransactionMessage::Confirm { number } => begin(5, &[*number]),
-            TransactionMessage::Remind { number, abort } => {
+            Message::Confirm { number } => begin(5, &[*number]),
+            Message::Remind { number, abort } => {
                 begin(6, &[*number]);
                 out.push((*abort).into());
             }
-            TransactionMessage::Describe { caller } => begin(7, &[caller.0]),
-            TransactionMessage::Partitions { asker, keys } => {
+            Message::Describe { caller } => begin(7, &[caller.0]),
+            Message::Partitions { asker, keys } => {
                 begin(8, &[asker.term.0, asker.caller.0]);
                 put_list(out, keys, |out, key| out.extend(key.0.to_le_bytes()));
             }
-            TransactionMessage::Inherit { caller, proven, number } => {
-                begin(9, &[caller.0, proven.0, *number])
-            }
+            Message::Inherit { caller, proven, number } => begin(9, &[caller.0, proven.0, *number]),
         }
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<TransactionMessage, DecodeError> {
+    fn decode(reader: &mut Reader<'_>) -> Result<Message, DecodeError> {
         Ok(match reader.u8()? {
-            1 => TransactionMessage::Enrol {
+            1 => Message::Enrol {
                 caller: Caller(reader.u64()?),
                 proven: Term(reader.u64()?),
                 protocol: if reader.boolean()? { Protocol::V2 } else { Protocol::V1 },
-                parts: read_list(reader, usize::MAX, TransactionPart::decode)?,
+                parts: read_list(reader, usize::MAX, Part::decode)?,
             },
-            2 => TransactionMessage::Admit {
+            2 => Message::Admit {
                 asker: read_asker(reader)?,
                 number: reader.u64()?,
                 timeout_ms: reader.u32()?,
                 owed: read_list(reader, usize::MAX, Outcome::decode)?,
             },
-            3 => TransactionMessage::Refuse {
-                asker: read_asker(reader)?,
-                fault: TransactionRefusal::decode(reader)?,
-            },
-            4 => TransactionMessage::Outcome { number: reader.u64()?, commit: reader.boolean()? },
-            5 => TransactionMessage::Confirm { number: reader.u64()? },
-            6 => TransactionMessage::Remind { number: reader.u64()?, abort: reader.boolean()? },
-            7 => TransactionMessage::Describe { caller: Caller(reader.u64()?) },
-            8 => TransactionMessage::Partitions {
+            3 => Message::Refuse { asker: read_asker(reader)?, fault: Fault::decode(reader)? },
+            4 => Message::Outcome { number: reader.u64()?, commit: reader.boolean()? },
+            5 => Message::Confirm { number: reader.u64()? },
+            6 => Message::Remind { number: reader.u64()?, abort: reader.boolean()? },
+            7 => Message::Describe { caller: Caller(reader.u64()?) },
+            8 => Message::Partitions {
                 asker: read_asker(reader)?,
                 keys: read_list(reader, usize::MAX, |reader| Ok(PartitionKey(reader.u32()?)))?,
             },
-            9 => TransactionMessage::Inherit {
+            9 => Message::Inherit {
                 caller: Caller(reader.u64()?),
                 proven: Term(reader.u64()?),
                 number: reader.u64()?,
@@ -167,6 +160,6 @@ impl TransactionMessage {
     }
 }
 
-fn read_asker(reader: &mut Reader<'_>) -> Result<ParticipantRequestId, DecodeError> {
-    Ok(ParticipantRequestId { term: Term(reader.u64()?), caller: Caller(reader.u64()?) })
+fn read_asker(reader: &mut Reader<'_>) -> Result<Asker, DecodeError> {
+    Ok(Asker { term: Term(reader.u64()?), caller: Caller(reader.u64()?) })
 }

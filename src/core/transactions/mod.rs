@@ -39,16 +39,14 @@ mod words;
 
 pub use coordinator::EndRequest;
 pub use id_state::{IdState, Phase};
-pub use leader::{Numbers, TransactionContext, TransactionLeader};
-pub use message::{Enrolment, Envelope, TransactionMessage};
+pub use leader::{Context, Numbers, TransactionLeader};
+pub use message::{Enrolment, Envelope, Message};
 pub use outbox::Ending;
 pub use participant::Pass;
 pub use record::{Opened, TransactionRecord};
 pub use restore::{KnownEnds, fence_all};
 pub use store::{StoredId, TransactionStore};
-pub use words::{
-    Caller, Outcome, Producer, Protocol, TransactionAnswer, TransactionPart, TransactionRefusal,
-};
+pub use words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
 
 #[cfg(test)]
 mod tests;

@@ -3,17 +3,17 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use super::message::{Envelope, TransactionMessage};
+use super::message::{Envelope, Message};
 use super::record::TransactionRecord;
-use super::words::{Caller, Outcome, Producer, TransactionAnswer};
+use super::words::{Answer, Caller, Outcome, Producer};
 use crate::replicated;
 use hutong_protocol::limits::{MARKER_RUN_BYTES, TRANSACTION_ANSWERS_WAITING_MAX};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
 
-pub(super) type TransactionFollowUp = replicated::FollowUp<TransactionAnswer, TransactionStep>;
-pub(super) type TransactionOutbox = replicated::Outbox<TransactionAnswer, TransactionStep, Sender>;
+pub(super) type TransactionFollowUp = replicated::FollowUp<Answer, TransactionStep>;
+pub(super) type TransactionOutbox = replicated::Outbox<Answer, TransactionStep, Sender>;
 
 /// The markers of one transaction.
 #[derive(Clone, Debug)]
@@ -84,12 +84,7 @@ impl TransactionOutbox {
         self.waiting() < TRANSACTION_ANSWERS_WAITING_MAX
     }
 
-    pub(super) fn envelope(
-        &self,
-        id: &Rc<str>,
-        producer: Producer,
-        message: TransactionMessage,
-    ) -> Envelope {
+    pub(super) fn envelope(&self, id: &Rc<str>, producer: Producer, message: Message) -> Envelope {
         Envelope { from: self.own.group, term: self.own.term, id: id.clone(), producer, message }
     }
 
@@ -99,7 +94,7 @@ impl TransactionOutbox {
         to: RaftGroupId,
         id: &Rc<str>,
         producer: Producer,
-        message: TransactionMessage,
+        message: Message,
     ) {
         let envelope = self.envelope(id, producer, message);
         self.own.messages.push((to, envelope));
@@ -111,7 +106,7 @@ impl TransactionOutbox {
         to: RaftGroupId,
         id: &Rc<str>,
         of: Producer,
-        message: TransactionMessage,
+        message: Message,
     ) {
         self.then(TransactionFollowUp::Step(TransactionStep::Send(
             to,

@@ -4,7 +4,7 @@
 //! A participant remembers nothing of a transaction that has ended. Two rules keep a delayed
 //! `Admit` message from opening such a transaction again:
 //!
-//! - The message only counts as the answer to a `CoordinatorQuestion` that is still open. The
+//! - The message only counts as the answer to a `Question` that is still open. The
 //!   question notes each outcome that arrives meanwhile.
 //! - The message must come from a coordinator's leader that knows all earlier outcomes. See
 //!   [`CoordinatorTerm`].
@@ -15,14 +15,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::leader::TransactionLeader;
-use super::message::{Enrolment, TransactionMessage};
+use super::message::{Enrolment, Message};
 use super::outbox::{Ending, TransactionFollowUp, TransactionOutbox};
 use super::record::{Opened, TransactionRecord};
 use super::store::TransactionStore;
 use super::timers::REPEAT_MS;
-use super::words::{
-    Caller, Outcome, Producer, Protocol, TransactionAnswer, TransactionPart, TransactionRefusal,
-};
+use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
 use hutong_protocol::limits::{
     OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS,
 };
@@ -54,7 +52,7 @@ pub(super) struct Participant {
     /// The total number of partitions in all `OpenTransaction::written`.
     written: usize,
     /// The unanswered messages to coordinators, by producer id and request.
-    questions: BTreeMap<(i64, Caller), CoordinatorQuestion>,
+    questions: BTreeMap<(i64, Caller), Question>,
     coordinators: BTreeMap<RaftGroupId, CoordinatorTerm>,
     /// When `look` must next repeat the unanswered messages.
     pub next_look: Option<Time>,
@@ -65,7 +63,7 @@ struct OpenTransaction {
     opened: Opened,
     /// The partitions and offsets that the coordinator has confirmed as added, in transaction
     /// version 1.
-    added: BTreeSet<TransactionPart>,
+    added: BTreeSet<Part>,
     /// The partitions that have records of this transaction.
     written: BTreeSet<PartitionKey>,
     remind_at: Time,
@@ -75,17 +73,17 @@ struct OpenTransaction {
 
 /// A message for a coordinator, which is repeated until it is answered.
 #[derive(Debug)]
-struct CoordinatorQuestion {
+struct Question {
     coordinator: RaftGroupId,
     id: Rc<str>,
     producer: Producer,
-    message: TransactionMessage,
+    message: Message,
     /// The number of the producer's last transaction that has ended since the question was asked.
     ended: u64,
     until: Time,
 }
 
-impl CoordinatorQuestion {
+impl Question {
     fn send(&self, outbox: &mut TransactionOutbox) {
         outbox.send(self.coordinator, &self.id, self.producer, self.message.clone());
     }
@@ -143,22 +141,20 @@ impl Participant {
     /// Notes an outcome in the questions about its producer, and answers operators who wait for it.
     pub(super) fn tell_askers(&mut self, outcome: Outcome, outbox: &mut TransactionOutbox) {
         let id = outcome.producer.id;
-        let awaited = TransactionMessage::Remind { number: outcome.number, abort: true };
+        let awaited = Message::Remind { number: outcome.number, abort: true };
         let all = (id, Caller(0))..=(id, Caller(u64::MAX));
         let answered = self.questions.extract_if(all, |_, question| {
             question.ended = question.ended.max(outcome.number);
             // Refuse a waiting request of version 1, or it could be admitted to the producer's next
             // transaction.
-            matches!(question.message, TransactionMessage::Enrol { protocol: Protocol::V1, .. })
+            matches!(question.message, Message::Enrol { protocol: Protocol::V1, .. })
                 || question.message == awaited
         });
         for ((_, caller), question) in answered {
             let answer = match outcome.commit {
-                _ if question.message != awaited => {
-                    TransactionAnswer::Refused(TransactionRefusal::Busy)
-                }
-                true => TransactionAnswer::Refused(TransactionRefusal::WrongState),
-                false => TransactionAnswer::Done(outcome.producer),
+                _ if question.message != awaited => Answer::Refused(Fault::Busy),
+                true => Answer::Refused(Fault::WrongState),
+                false => Answer::Done(outcome.producer),
             };
             outbox.then(TransactionFollowUp::Answer(caller, answer));
         }
@@ -192,12 +188,7 @@ impl Participant {
         for open in self.open.values_mut().filter(|open| open.remind_at <= now) {
             open.remind_at = now.after_ms(REMIND_MS);
             let Opened { ref id, coordinator, producer, number, .. } = open.opened;
-            outbox.send(
-                coordinator,
-                id,
-                producer,
-                TransactionMessage::Remind { number, abort: false },
-            );
+            outbox.send(coordinator, id, producer, Message::Remind { number, abort: false });
         }
         let is_idle = self.questions.is_empty() && self.open.is_empty();
         self.next_look = (!is_idle).then(|| now.after_ms(REPEAT_MS));
@@ -232,16 +223,9 @@ impl TransactionLeader {
         let parts = if protocol == Protocol::V1 { parts } else { &[] };
         if coordinator != self.outbox.own.group {
             let proven = self.participant.proven_term(coordinator);
-            let message =
-                TransactionMessage::Enrol { caller, proven, protocol, parts: parts.to_vec() };
-            let question = CoordinatorQuestion {
-                coordinator,
-                id: id.into(),
-                producer,
-                message,
-                ended: 0,
-                until,
-            };
+            let message = Message::Enrol { caller, proven, protocol, parts: parts.to_vec() };
+            let question =
+                Question { coordinator, id: id.into(), producer, message, ended: 0, until };
             self.ask(caller, question, now.time);
             return false;
         }
@@ -258,8 +242,7 @@ impl TransactionLeader {
                 true
             }
             Err(fault) => {
-                self.outbox
-                    .then(TransactionFollowUp::Answer(caller, TransactionAnswer::Refused(fault)));
+                self.outbox.then(TransactionFollowUp::Answer(caller, Answer::Refused(fault)));
                 false
             }
         }
@@ -275,11 +258,10 @@ impl TransactionLeader {
         }
         if coordinator != self.outbox.own.group {
             let proven = self.participant.proven_term(coordinator);
-            let message = TransactionMessage::Inherit { caller, proven, number };
+            let message = Message::Inherit { caller, proven, number };
             let id = id.clone();
             let until = now.time.after_ms(INHERIT_WAIT_MS);
-            let question =
-                CoordinatorQuestion { coordinator, id, producer, message, ended: 0, until };
+            let question = Question { coordinator, id, producer, message, ended: 0, until };
             self.ask(caller, question, now.time);
         } else if self.admit_heir(coordinator, id, producer, number, now).is_ok() {
             self.open(Opened { since: now.wallclock, ..other.clone() }, &[], now);
@@ -304,13 +286,9 @@ impl TransactionLeader {
         let Opened { id, coordinator, producer, number, .. } = open.opened.clone();
         if coordinator != self.outbox.own.group {
             // Claim no proven term, so that the coordinator must commit an entry before it answers.
-            let message = TransactionMessage::Inherit { caller, proven: Term(0), number };
+            let message = Message::Inherit { caller, proven: Term(0), number };
             let until = now.after_ms(INHERIT_WAIT_MS);
-            self.ask(
-                caller,
-                CoordinatorQuestion { coordinator, id, producer, message, ended: 0, until },
-                now,
-            );
+            self.ask(caller, Question { coordinator, id, producer, message, ended: 0, until }, now);
         }
     }
 
@@ -324,13 +302,13 @@ impl TransactionLeader {
         has_all
     }
 
-    fn ask(&mut self, caller: Caller, question: CoordinatorQuestion, now: Time) {
+    fn ask(&mut self, caller: Caller, question: Question, now: Time) {
         question.send(&mut self.outbox);
         self.participant.questions.insert((question.producer.id, caller), question);
         self.participant.next_look.get_or_insert(now.after_ms(REPEAT_MS));
     }
 
-    fn open(&mut self, opened: Opened, parts: &[TransactionPart], now: Now) {
+    fn open(&mut self, opened: Opened, parts: &[Part], now: Now) {
         let producer_id = opened.producer.id;
         let known = self.participant.open.get(&producer_id);
         let known = known.map(|open| (open.opened.producer, open.opened.number));
@@ -364,8 +342,7 @@ impl TransactionLeader {
         now: Now,
     ) {
         let key = (producer_id, caller);
-        let Some(&CoordinatorQuestion { coordinator, ended, .. }) =
-            self.participant.questions.get(&key)
+        let Some(&Question { coordinator, ended, .. }) = self.participant.questions.get(&key)
         else {
             return;
         };
@@ -374,29 +351,23 @@ impl TransactionLeader {
         if coordinator_term < known.term || number <= ended {
             return;
         }
-        let Some(CoordinatorQuestion { id, producer, message, .. }) =
-            self.participant.questions.remove(&key)
+        let Some(Question { id, producer, message, .. }) = self.participant.questions.remove(&key)
         else {
             return;
         };
         let parts = match message {
-            TransactionMessage::Enrol { parts, .. } => parts,
-            TransactionMessage::Inherit { .. } => Vec::new(),
+            Message::Enrol { parts, .. } => parts,
+            Message::Inherit { .. } => Vec::new(),
             _ => return,
         };
         let since = now.wallclock;
         self.open(Opened { id, coordinator, producer, number, since, timeout_ms }, &parts, now);
-        self.outbox.answer(caller, TransactionAnswer::Done(producer));
+        self.outbox.answer(caller, Answer::Done(producer));
     }
 
-    pub(super) fn on_refuse(
-        &mut self,
-        producer_id: i64,
-        caller: Caller,
-        fault: TransactionRefusal,
-    ) {
+    pub(super) fn on_refuse(&mut self, producer_id: i64, caller: Caller, fault: Fault) {
         if self.participant.questions.remove(&(producer_id, caller)).is_some() {
-            self.outbox.answer(caller, TransactionAnswer::Refused(fault));
+            self.outbox.answer(caller, Answer::Refused(fault));
         }
     }
 
@@ -412,7 +383,7 @@ impl TransactionLeader {
             self.outbox.end(None, ending);
         }
         self.participant.tell_askers(outcome, &mut self.outbox);
-        let confirm = TransactionMessage::Confirm { number: outcome.number };
+        let confirm = Message::Confirm { number: outcome.number };
         self.outbox.then_send(coordinator, id, outcome.producer, confirm);
     }
 
@@ -426,27 +397,18 @@ impl TransactionLeader {
     ///
     /// # Errors
     /// If that producer has none in this group. Otherwise the caller gets an answer.
-    pub fn abort(
-        &mut self,
-        caller: Caller,
-        named: Producer,
-        now: Time,
-    ) -> Result<(), TransactionRefusal> {
-        let open = self.participant.open.get(&named.id).ok_or(TransactionRefusal::WrongState)?;
+    pub fn abort(&mut self, caller: Caller, named: Producer, now: Time) -> Result<(), Fault> {
+        let open = self.participant.open.get(&named.id).ok_or(Fault::WrongState)?;
         let Opened { id, coordinator, producer, number, .. } = open.opened.clone();
         if producer != named {
-            return Err(TransactionRefusal::Fenced);
+            return Err(Fault::Fenced);
         }
         if self.participant.questions.contains_key(&(named.id, caller)) {
             return Ok(());
         }
-        let message = TransactionMessage::Remind { number, abort: true };
+        let message = Message::Remind { number, abort: true };
         let until = now.after_ms(TRANSACTION_WAIT_MS);
-        self.ask(
-            caller,
-            CoordinatorQuestion { coordinator, id, producer, message, ended: 0, until },
-            now,
-        );
+        self.ask(caller, Question { coordinator, id, producer, message, ended: 0, until }, now);
         Ok(())
     }
 
@@ -454,21 +416,14 @@ impl TransactionLeader {
     ///
     /// # Errors
     /// If its transaction has ended, or has too many partitions.
-    pub fn may_write(
-        &self,
-        producer_id: i64,
-        pass: Pass,
-        key: PartitionKey,
-    ) -> Result<(), TransactionRefusal> {
+    pub fn may_write(&self, producer_id: i64, pass: Pass, key: PartitionKey) -> Result<(), Fault> {
         let open = self.participant.open.get(&producer_id);
-        let open = open
-            .filter(|open| Pass::of(open.opened.number) == pass)
-            .ok_or(TransactionRefusal::Fenced)?;
+        let open = open.filter(|open| Pass::of(open.opened.number) == pass).ok_or(Fault::Fenced)?;
         let is_first = !open.written.contains(&key);
         let is_full = open.written.len() >= TRANSACTION_PARTS_MAX
             || self.participant.written >= OPEN_TRANSACTION_PARTS_MAX;
         if is_first && is_full {
-            return Err(TransactionRefusal::TooMany);
+            return Err(Fault::TooMany);
         }
         Ok(())
     }

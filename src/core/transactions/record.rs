@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::id_state::{IdState, Phase, Rise};
-use super::words::{Outcome, Producer, TransactionPart, one_of, read_id};
+use super::words::{Outcome, Part, Producer, one_of, read_id};
 use hutong_protocol::model::codec::{
     DecodeError, Reader, put_list, put_option, put_text, read_all, read_list,
 };
@@ -17,7 +17,7 @@ pub enum TransactionRecord {
     Id { id: Rc<str>, state: IdState },
     /// At the coordinator: a client of transaction version 1 has added partitions or offsets to its
     /// open transaction.
-    Added { id: Rc<str>, parts: Vec<TransactionPart> },
+    Added { id: Rc<str>, parts: Vec<Part> },
     /// At the coordinator: an unused id is forgotten.
     Expired { id: Rc<str> },
     /// At a participant: a transaction may write from here on.
@@ -85,7 +85,7 @@ impl TransactionRecord {
             1 => TransactionRecord::Id { id: read_id(reader)?, state: decode_state(reader)? },
             2 => TransactionRecord::Added {
                 id: read_id(reader)?,
-                parts: read_list(reader, usize::MAX, TransactionPart::decode)?,
+                parts: read_list(reader, usize::MAX, Part::decode)?,
             },
             3 => TransactionRecord::Expired { id: read_id(reader)? },
             4 => TransactionRecord::Opened(Opened {

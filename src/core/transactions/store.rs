@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::id_state::{IdState, Phase};
 use super::record::{Opened, TransactionRecord};
-use super::words::TransactionPart;
+use super::words::Part;
 use crate::replicated;
 use hutong_protocol::model::codec::DecodeError;
 
@@ -22,7 +22,7 @@ pub struct StoredId {
     pub state: IdState,
     /// The partitions and offsets that a client of transaction version 1 has added to the open
     /// transaction.
-    pub parts: Vec<TransactionPart>,
+    pub parts: Vec<Part>,
 }
 
 impl TransactionStore {

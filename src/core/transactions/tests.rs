@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::id_state::Rise;
-use super::message::ParticipantRequestId;
+use super::message::Asker;
 use super::*;
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
@@ -13,7 +13,7 @@ const COORDINATOR: RaftGroupId = RaftGroupId(3);
 const KEY: FirstKey = FirstKey(9);
 const PRODUCER: Producer = Producer { id: 7, epoch: 2 };
 const OUTCOME: Outcome = Outcome { producer: PRODUCER, number: 4, commit: true };
-const ASKER: ParticipantRequestId = ParticipantRequestId { term: Term(1), caller: Caller(8) };
+const ASKER: Asker = Asker { term: Term(1), caller: Caller(8) };
 const ENROLMENT: Enrolment<'_> =
     Enrolment { id: "a", producer: PRODUCER, protocol: Protocol::V2, parts: &[] };
 
@@ -36,7 +36,7 @@ fn records_have_the_bytes_that_journals_hold() {
         since,
         timeout_ms: 5,
     };
-    let parts = vec![TransactionPart::Partition(KEY), TransactionPart::Offsets(COORDINATOR)];
+    let parts = vec![Part::Partition(KEY), Part::Offsets(COORDINATOR)];
     let records = [
         TransactionRecord::Id { id: id.clone(), state },
         TransactionRecord::Added { id: id.clone(), parts },
@@ -63,24 +63,24 @@ fn records_have_the_bytes_that_journals_hold() {
     }
 }
 
-fn envelope(term: u64, message: TransactionMessage) -> Envelope {
+fn envelope(term: u64, message: Message) -> Envelope {
     Envelope { from: COORDINATOR, term: Term(term), id: "a".into(), producer: PRODUCER, message }
 }
 
 #[test]
 fn messages_are_read_as_they_were_written() {
     let caller = ASKER.caller;
-    let parts = vec![TransactionPart::Partition(KEY)];
+    let parts = vec![Part::Partition(KEY)];
     for message in [
-        TransactionMessage::Enrol { caller, proven: Term(2), protocol: Protocol::V1, parts },
-        TransactionMessage::Admit { asker: ASKER, number: 5, timeout_ms: 6, owed: vec![OUTCOME] },
-        TransactionMessage::Refuse { asker: ASKER, fault: TransactionRefusal::NotAdded },
-        TransactionMessage::Outcome { number: 4, commit: true },
-        TransactionMessage::Confirm { number: 4 },
-        TransactionMessage::Remind { number: 4, abort: true },
-        TransactionMessage::Describe { caller },
-        TransactionMessage::Inherit { caller, proven: Term(2), number: 4 },
-        TransactionMessage::Partitions { asker: ASKER, keys: vec![PartitionKey(KEY.0)] },
+        Message::Enrol { caller, proven: Term(2), protocol: Protocol::V1, parts },
+        Message::Admit { asker: ASKER, number: 5, timeout_ms: 6, owed: vec![OUTCOME] },
+        Message::Refuse { asker: ASKER, fault: Fault::NotAdded },
+        Message::Outcome { number: 4, commit: true },
+        Message::Confirm { number: 4 },
+        Message::Remind { number: 4, abort: true },
+        Message::Describe { caller },
+        Message::Inherit { caller, proven: Term(2), number: 4 },
+        Message::Partitions { asker: ASKER, keys: vec![PartitionKey(KEY.0)] },
     ] {
         let envelope = envelope(2, message);
         let mut bytes = Vec::new();
@@ -107,7 +107,7 @@ fn new_leader() -> TransactionLeader {
 fn receive(leader: &mut TransactionLeader, envelope: Envelope) {
     let now = Now::default();
     let producer_id = &mut || None;
-    let mut context = TransactionContext {
+    let mut context = Context {
         now,
         id_expiration_ms: 1,
         confirmed_at: None,
@@ -132,26 +132,26 @@ fn opens(before: &[Envelope], after: &[Envelope]) -> bool {
 #[test]
 fn an_outdated_admission_opens_no_transaction() {
     let admit = |term, number, asker| {
-        envelope(term, TransactionMessage::Admit { asker, number, timeout_ms: 1, owed: Vec::new() })
+        envelope(term, Message::Admit { asker, number, timeout_ms: 1, owed: Vec::new() })
     };
-    let outcome = || envelope(2, TransactionMessage::Outcome { number: 4, commit: false });
+    let outcome = || envelope(2, Message::Outcome { number: 4, commit: false });
     assert!(opens(&[outcome()], &[outcome(), admit(2, 5, ASKER), outcome()]));
     assert!(!opens(&[], &[outcome(), admit(2, 4, ASKER)]), "it was overtaken");
     assert!(!opens(&[], &[admit(2, 4, ASKER), outcome(), admit(2, 4, ASKER)]), "it is repeated");
     assert!(!opens(&[outcome()], &[admit(1, 4, ASKER)]), "its sender is deposed");
-    let earlier = ParticipantRequestId { term: Term(0), ..ASKER };
+    let earlier = Asker { term: Term(0), ..ASKER };
     assert!(!opens(&[], &[admit(2, 4, earlier)]), "it is for an earlier leader");
 }
 
 #[test]
 fn a_coordinator_aborts_an_unknown_transaction_once_it_has_proven_to_lead() {
     let mut coordinator = new_leader();
-    receive(&mut coordinator, envelope(2, TransactionMessage::Remind { number: 4, abort: false }));
+    receive(&mut coordinator, envelope(2, Message::Remind { number: 4, abort: false }));
     assert_eq!(coordinator.take_messages(), []);
     let (batch, _) = coordinator.take_batch().expect("an empty batch is appended");
     coordinator.applied(batch.number, &mut Numbers::default());
     assert_eq!(
         coordinator.take_messages()[0].1.message,
-        TransactionMessage::Outcome { number: 4, commit: false }
+        Message::Outcome { number: 4, commit: false }
     );
 }

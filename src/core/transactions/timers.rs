@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use super::coordinator::{EndDecision, LiveId};
 use super::id_state::Phase;
-use super::leader::{TransactionContext, TransactionLeader};
-use super::message::TransactionMessage;
+use super::leader::{Context, TransactionLeader};
+use super::message::Message;
 use super::record::TransactionRecord;
 use super::store::StoredId;
 use hutong_protocol::limits::{RETENTION_INTERVAL, TRANSACTION_TIMERS_PER_TURN_MAX};
@@ -110,7 +110,7 @@ impl TransactionLeader {
     }
 
     /// Runs the timers that are due, up to a limit for each turn.
-    pub fn expire(&mut self, context: &mut TransactionContext<'_>) {
+    pub fn expire(&mut self, context: &mut Context<'_>) {
         let now = context.now.time;
         if self.timers.id_expiration_ms != context.id_expiration_ms {
             self.timers.id_expiration_ms = context.id_expiration_ms;
@@ -128,7 +128,7 @@ impl TransactionLeader {
         }
     }
 
-    fn on_timer(&mut self, id: Rc<str>, context: &mut TransactionContext<'_>) {
+    fn on_timer(&mut self, id: Rc<str>, context: &mut Context<'_>) {
         let Some(live) = self.ids.get_mut(&id) else { return };
         let now = context.now.time;
         let deadline = self.timers.deadline(live);
@@ -146,8 +146,7 @@ impl TransactionLeader {
         for (to, outcome) in
             live.state.unconfirmed.iter().filter(|(_, outcome)| outcome.number <= old)
         {
-            let message =
-                TransactionMessage::Outcome { number: outcome.number, commit: outcome.commit };
+            let message = Message::Outcome { number: outcome.number, commit: outcome.commit };
             if is_durable {
                 self.outbox.send(*to, &id, outcome.producer, message);
             } else if self.outbox.has_room() {

@@ -25,7 +25,7 @@ pub enum Protocol {
 
 /// A partition or a store of offsets that a transaction can write to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TransactionPart {
+pub enum Part {
     Partition(FirstKey),
     /// The offsets of the consumer groups that this Raft group stores.
     Offsets(RaftGroupId),
@@ -44,7 +44,7 @@ pub struct Outcome {
 
 /// Why a request is refused. The numbers are sent between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransactionRefusal {
+pub enum Fault {
     /// The transactional id is unknown, or has another producer id.
     UnknownProducer = 1,
     /// The epoch isn't the present one.
@@ -64,10 +64,10 @@ pub enum TransactionRefusal {
 
 /// A leader's answer to a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TransactionAnswer {
+pub enum Answer {
     /// The request has succeeded, and the client goes on as this producer.
     Done(Producer),
-    Refused(TransactionRefusal),
+    Refused(Fault),
     /// The partitions of one group in which a producer's open transaction has records.
     Partitions(i64, Vec<PartitionKey>),
 }
@@ -83,20 +83,20 @@ impl Producer {
     }
 }
 
-impl TransactionPart {
+impl Part {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let (kind, number) = match self {
-            TransactionPart::Partition(key) => (0, key.0),
-            TransactionPart::Offsets(group) => (1, group.0),
+            Part::Partition(key) => (0, key.0),
+            Part::Offsets(group) => (1, group.0),
         };
         out.push(kind);
         out.extend(number.to_le_bytes());
     }
 
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<TransactionPart, DecodeError> {
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Part, DecodeError> {
         Ok(match reader.boolean()? {
-            false => TransactionPart::Partition(FirstKey(reader.u32()?)),
-            true => TransactionPart::Offsets(RaftGroupId(reader.u32()?)),
+            false => Part::Partition(FirstKey(reader.u32()?)),
+            true => Part::Offsets(RaftGroupId(reader.u32()?)),
         })
     }
 }
@@ -114,11 +114,9 @@ impl Outcome {
     }
 }
 
-impl TransactionRefusal {
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<TransactionRefusal, DecodeError> {
-        use TransactionRefusal::{
-            Busy, Fenced, NotAdded, TooMany, UnknownProducer, Unproven, WrongState,
-        };
+impl Fault {
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Fault, DecodeError> {
+        use Fault::{Busy, Fenced, NotAdded, TooMany, UnknownProducer, Unproven, WrongState};
         let all = [UnknownProducer, Fenced, WrongState, NotAdded, TooMany, Busy, Unproven];
         one_of(reader, "fault", &all, |fault| fault as u8)
     }

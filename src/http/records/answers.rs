@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::shared::responses::{JSON, refused, response};
 use hutong_client::connection::{is_denial, server_error};
-use hutong_node::http::{HttpRefusal, Response};
+use hutong_node::http::{Refusal, Response};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 const VERSION_2: &str = "application/vnd.kafka.v2+json";
@@ -23,7 +23,7 @@ const VERSION_2: &str = "application/vnd.kafka.v2+json";
 pub const UNKNOWN: u16 = 504;
 
 /// A record's offset, or why it has none.
-pub type RecordFate = Result<i64, HttpRefusal>;
+pub type RecordFate = Result<i64, Refusal>;
 
 /// The fates of a request's records. Records that went into a batch together are a *part*.
 pub struct WriteResults {
@@ -42,24 +42,24 @@ pub enum WriteForm {
 }
 
 /// A request that is wrong in itself.
-pub fn bad(why: impl Into<String>) -> HttpRefusal {
-    HttpRefusal::new(400, why)
+pub fn bad(why: impl Into<String>) -> Refusal {
+    Refusal::new(400, why)
 }
 
 /// Whether the same request would be refused again.
-pub fn is_final(refusal: &HttpRefusal) -> bool {
+pub fn is_final(refusal: &Refusal) -> bool {
     refusal.status < 500 && refusal.status != 429
 }
 
 /// Turns the error code of a broker into a refusal.
-pub fn check(code: i16, message: Option<&StrBytes>) -> Result<(), HttpRefusal> {
+pub fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
     let status = match ErrorCode(code) {
         ErrorCode::NONE => return Ok(()),
         ErrorCode::TOPIC_AUTHORIZATION_FAILED if message.is_none() => {
             let why = "an ACL is missing, or denies this: reading needs the right READ on the \
                        topic, writing needs WRITE, and a new topic CREATE; see 'hutong acl \
                        explain' and 'hutong acl allow'";
-            return Err(HttpRefusal::new(403, why));
+            return Err(Refusal::new(403, why));
         }
         code if is_denial(code) => 403,
         ErrorCode::POLICY_VIOLATION => 409,
@@ -67,7 +67,7 @@ pub fn check(code: i16, message: Option<&StrBytes>) -> Result<(), HttpRefusal> {
         ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP => 422,
         _ => 503,
     };
-    Err(HttpRefusal::new(status, server_error(code, message)))
+    Err(Refusal::new(status, server_error(code, message)))
 }
 
 impl WriteResults {
@@ -83,7 +83,7 @@ impl WriteResults {
             }
             _ => body.push(b'{'),
         }
-        if let Some(HttpRefusal { status, why }) = &failure {
+        if let Some(Refusal { status, why }) = &failure {
             let _ = write!(body, r#""error_code":{status},"message":{},"#, json!(why));
         }
         if form == WriteForm::Version2 {
@@ -100,7 +100,7 @@ impl WriteResults {
     }
 
     /// The status and the reason of the whole request, unless all its records are written.
-    fn failure(&self) -> Option<HttpRefusal> {
+    fn failure(&self) -> Option<Refusal> {
         let failures = self.parts.iter().filter_map(|(_, fate)| fate.as_ref().err());
         let worst =
             failures.max_by_key(|failure| (failure.status == UNKNOWN, is_final(failure)))?;
@@ -112,7 +112,7 @@ impl WriteResults {
                 let why = &worst.why;
                 let said =
                     format!("only {written} of {all} records are written (see offsets): {why}");
-                HttpRefusal::new(500, said)
+                Refusal::new(500, said)
             }
         })
     }
@@ -166,8 +166,7 @@ mod tests {
             ([422, 503], 422),
             ([503, 503], 503),
         ] {
-            let fate =
-                |status| if status == 200 { Ok(7) } else { Err(HttpRefusal::new(status, "\"")) };
+            let fate = |status| if status == 200 { Ok(7) } else { Err(Refusal::new(status, "\"")) };
             let parts = statuses.map(|status| (0, fate(status))).to_vec();
             let written = WriteResults { parts, places: vec![(0, 0), (1, 0), (0, 1)] };
             for form in [WriteForm::Batch, WriteForm::Version2] {

@@ -13,9 +13,9 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::answers::{RecordFate, UNKNOWN, check, is_final};
-use hutong_client::json::JsonRecord;
+use hutong_client::json::Entry;
 use hutong_client::records::now_ms;
-use hutong_node::http::HttpRefusal;
+use hutong_node::http::Refusal;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
     BATCH_HEADER_BYTES, BatchProducer, CODEC_NONE, NewRecord, build_full_batch,
@@ -24,7 +24,7 @@ use hutong_protocol::model::ids::TopicId;
 
 /// Records of one request, which are written together or not at all.
 pub struct RequestRecords {
-    pub entries: Vec<JsonRecord>,
+    pub entries: Vec<Entry>,
     /// An upper bound for their size in a batch.
     pub bytes: usize,
     pub deadline: Instant,
@@ -57,7 +57,7 @@ pub struct CallerBacklog {
     /// it leads, so that no further batch gets into doubt for nothing.
     is_leader_suspect: bool,
     /// Why the last attempt has failed.
-    failure: Option<HttpRefusal>,
+    failure: Option<Refusal>,
 }
 
 impl CallerBacklog {
@@ -85,10 +85,7 @@ impl CallerBacklog {
     /// before gets a new producer id, since it knows nothing of the sequence numbers so far.
     pub fn turn_to(&mut self, topic: TopicId) {
         if self.topic.replace(topic).is_some_and(|before| before != topic) {
-            self.give_up_batch(&HttpRefusal::new(
-                503,
-                "another topic has taken the name meanwhile",
-            ));
+            self.give_up_batch(&Refusal::new(503, "another topic has taken the name meanwhile"));
             self.spend_id();
         }
     }
@@ -100,14 +97,14 @@ impl CallerBacklog {
         }
         let count = self.waiting.iter().take_while(|part| part.deadline <= now).count();
         if count > 0 {
-            let HttpRefusal { status, why } = self.last_failure();
+            let Refusal { status, why } = self.last_failure();
             let why = format!("nothing was written, so try again: {why}");
-            refuse(self.waiting.drain(..count), &HttpRefusal::new(status, why));
+            refuse(self.waiting.drain(..count), &Refusal::new(status, why));
         }
     }
 
     /// Notes that nothing could be sent. If the reason is final, all records are given up.
-    pub fn hold_up(&mut self, refusal: &HttpRefusal) {
+    pub fn hold_up(&mut self, refusal: &Refusal) {
         if is_final(refusal) {
             self.give_up_batch(refusal);
             refuse(self.waiting.drain(..), refusal);
@@ -136,7 +133,7 @@ impl CallerBacklog {
 
     /// Takes the leader's answer about the sealed batch, or the reason why there is none. Returns
     /// false if the next attempt should wait, and look for the leader first.
-    pub fn settle(&mut self, answer: Result<&PartitionProduceResponse, HttpRefusal>) -> bool {
+    pub fn settle(&mut self, answer: Result<&PartitionProduceResponse, Refusal>) -> bool {
         let Some(mut sealed) = self.sealed.take() else { return true };
         let code =
             answer.as_ref().map_or(ErrorCode::REQUEST_TIMED_OUT, |told| ErrorCode(told.error_code));
@@ -205,10 +202,10 @@ impl CallerBacklog {
 
     /// Gives up the batch that is in doubt. It may still appear, and the next batch would then pass
     /// for its repetition. So that one gets another producer id.
-    fn give_up_batch(&mut self, cause: &HttpRefusal) {
+    fn give_up_batch(&mut self, cause: &Refusal) {
         let Some(sealed) = self.sealed.take() else { return };
         let why = format!("it is unknown whether the records were written: {}", cause.why);
-        refuse(sealed.parts.into_iter(), &HttpRefusal::new(UNKNOWN, why));
+        refuse(sealed.parts.into_iter(), &Refusal::new(UNKNOWN, why));
         self.spend_id();
     }
 
@@ -216,17 +213,14 @@ impl CallerBacklog {
         (self.producer, self.has_spent_id) = (None, true);
     }
 
-    fn last_failure(&self) -> HttpRefusal {
-        let is_slow = || HttpRefusal::new(503, "the partition's leader takes records too slowly");
+    fn last_failure(&self) -> Refusal {
+        let is_slow = || Refusal::new(503, "the partition's leader takes records too slowly");
         self.failure.clone().filter(|failure| !is_final(failure)).unwrap_or_else(is_slow)
     }
 }
 
 /// An uncompressed batch. Records without a timestamp get the present time.
-pub fn batch_of<'a>(
-    entries: impl Iterator<Item = &'a JsonRecord>,
-    producer: BatchProducer,
-) -> Vec<u8> {
+pub fn batch_of<'a>(entries: impl Iterator<Item = &'a Entry>, producer: BatchProducer) -> Vec<u8> {
     let mut entries = entries.peekable();
     let now = now_ms();
     let base = entries.peek().and_then(|first| first.timestamp).unwrap_or(now);
@@ -239,7 +233,7 @@ pub fn batch_of<'a>(
     build_full_batch(records, base, producer, CODEC_NONE).expect("only compression can fail")
 }
 
-fn refuse(parts: impl Iterator<Item = RequestRecords>, refusal: &HttpRefusal) {
+fn refuse(parts: impl Iterator<Item = RequestRecords>, refusal: &Refusal) {
     parts.for_each(|part| _ = part.tell.send(Err(refusal.clone())));
 }
 
@@ -258,7 +252,7 @@ mod tests {
 
     fn push(backlog: &mut CallerBacklog) -> oneshot::Receiver<RecordFate> {
         let (tell, told) = oneshot::channel();
-        let entries = vec![JsonRecord::default(); 2];
+        let entries = vec![Entry::default(); 2];
         backlog.push(RequestRecords { entries, bytes: 64, deadline: Instant::now(), tell });
         told
     }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use percent_encoding::percent_decode;
 
 use super::answers::bad;
-use hutong_node::http::{HttpRefusal, Request};
+use hutong_node::http::{Refusal, Request};
 
 /// The further headers of `hutong consume --post`, which may so forward jobs to a topic.
 const OF_JOBS: [&str; 3] = ["topic", "offset", "delivery"];
@@ -16,7 +16,7 @@ pub struct Query(Vec<(&'static str, Vec<u8>)>);
 
 impl Query {
     /// Reads a query string. An unknown name is refused, since a misspelt one must not be ignored.
-    pub fn new(query: &str, names: &[&'static str]) -> Result<Query, HttpRefusal> {
+    pub fn new(query: &str, names: &[&'static str]) -> Result<Query, Refusal> {
         let mut all = Query::default();
         for (name, value) in pairs(query.as_bytes()) {
             let Some(name) = names.iter().find(|known| known.as_bytes() == name) else {
@@ -37,7 +37,7 @@ impl Query {
         &mut self,
         request: &Request,
         names: &[&'static str],
-    ) -> Result<(), HttpRefusal> {
+    ) -> Result<(), Refusal> {
         for (header, value) in request.headers() {
             let Some(rest) = header.strip_prefix("hutong-") else { continue };
             match names.iter().find(|name| **name == rest) {
@@ -73,7 +73,7 @@ impl Query {
         &mut self,
         name: &str,
         parse: impl FnOnce(&str) -> Result<T, String>,
-    ) -> Result<Option<T>, HttpRefusal> {
+    ) -> Result<Option<T>, Refusal> {
         let parsed = self.bytes(name).map(|bytes| parse(&String::from_utf8_lossy(&bytes)));
         parsed.transpose().map_err(|why| bad(format!("{name} can't be read: {why}")))
     }
@@ -83,7 +83,7 @@ impl Query {
         &mut self,
         name: &str,
         allowed: RangeInclusive<usize>,
-    ) -> Result<Option<usize>, HttpRefusal> {
+    ) -> Result<Option<usize>, Refusal> {
         self.parsed(name, |text| {
             let number = text.parse().ok().filter(|number| allowed.contains(number));
             number.ok_or_else(|| {
@@ -93,11 +93,11 @@ impl Query {
     }
 
     /// Takes the parameter `partition` out.
-    pub fn partition(&mut self) -> Result<Option<i32>, HttpRefusal> {
+    pub fn partition(&mut self) -> Result<Option<i32>, Refusal> {
         Ok(self.number("partition", 0..=i32::MAX as usize)?.map(|number| number as i32))
     }
 
-    fn add(&mut self, name: &'static str, value: Vec<u8>) -> Result<(), HttpRefusal> {
+    fn add(&mut self, name: &'static str, value: Vec<u8>) -> Result<(), Refusal> {
         if self.0.iter().any(|(own, _)| *own == name) {
             return Err(bad(format!("{name} is given twice: leave one out")));
         }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{BrokerId, InitProducerIdRequest, ListOffsetsReque
 use super::answers::check;
 use crate::shared::brokers::Brokers;
 use crate::shared::limits::PORT_BROKER_TIMEOUT;
-use hutong_node::http::HttpRefusal;
+use hutong_node::http::Refusal;
 use hutong_protocol::kafka::record_batch::BatchProducer;
 
 // The nodes of this release and of the one before it know these versions.
@@ -24,7 +24,7 @@ impl Brokers {
         topic: &TopicName,
         partitions: &[i32],
         time: i64,
-    ) -> Result<Vec<Result<i64, HttpRefusal>>, HttpRefusal> {
+    ) -> Result<Vec<Result<i64, Refusal>>, Refusal> {
         let asked = partitions.iter().map(|partition| {
             ListOffsetsPartition::default().with_partition_index(*partition).with_timestamp(time)
         });
@@ -37,21 +37,21 @@ impl Brokers {
         let answer = self.ask(leader, LIST_OFFSETS_VERSION, &request).await?;
         let told = answer.topics.iter().flat_map(|topic| &topic.partitions);
         let told = BTreeMap::from_iter(told.map(|told| (told.partition_index, told)));
-        let offset = |partition: &i32| -> Result<i64, HttpRefusal> {
+        let offset = |partition: &i32| -> Result<i64, Refusal> {
             let why = "the leader's answer leaves out a partition";
-            let told = told.get(partition).ok_or_else(|| HttpRefusal::new(503, why))?;
+            let told = told.get(partition).ok_or_else(|| Refusal::new(503, why))?;
             check(told.error_code, None).map(|()| told.offset)
         };
         Ok(partitions.iter().map(offset).collect())
     }
 
     /// Gets the id of a new idempotent producer.
-    pub async fn new_producer(&self) -> Result<BatchProducer, HttpRefusal> {
+    pub async fn new_producer(&self) -> Result<BatchProducer, Refusal> {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         let answer = self.ask(self.node.first_broker(), INIT_PRODUCER_ID_VERSION, &request).await?;
         check(answer.error_code, None).map_err(|refusal| match refusal.status {
             // Whoever may write to any topic gets an id.
-            403 => HttpRefusal::new(403, NO_WRITE),
+            403 => Refusal::new(403, NO_WRITE),
             _ => refusal,
         })?;
         Ok(BatchProducer {

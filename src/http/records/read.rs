@@ -24,18 +24,18 @@ use super::limits::{
     REST_READS_MAX, REST_RECORDS_MAX, REST_WAIT_MAX,
 };
 use super::query::Query;
-use super::topics::{IfMissing, RecentTopics, UsedTopic, pause, retry};
+use super::topics::{IfMissing, RecentTopics, Topic, pause, retry};
 use crate::shared::brokers::is_behind;
 use crate::shared::link::ConnectionPurpose;
 use crate::shared::responses::{JSON, refused_with};
-use hutong_client::cluster::PartitionName;
+use hutong_client::cluster::Key;
 use hutong_client::json::print;
 use hutong_client::position::Position;
 use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
 use hutong_client::records::leaders::TopicIds;
 use hutong_client::records::{FetchOptions, Fetched, fetch_request, fetched};
 use hutong_client::topic::offsets::{EARLIEST, LATEST};
-use hutong_node::http::{HttpRefusal, Response};
+use hutong_node::http::{Refusal, Response};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::units::{duration, size};
 
@@ -61,7 +61,7 @@ pub struct ReadOptions {
 }
 
 impl ReadOptions {
-    pub fn new(query: &mut Query) -> Result<ReadOptions, HttpRefusal> {
+    pub fn new(query: &mut Query) -> Result<ReadOptions, Refusal> {
         let wait = |text: &str| match if text == "0" { Duration::ZERO } else { duration(text)? } {
             wait if wait <= REST_WAIT_MAX => Ok(wait),
             _ => Err(format!("give at most {REST_WAIT_MAX:?}, and then ask again")),
@@ -123,9 +123,9 @@ impl Reads {
         topics: &Rc<RecentTopics>,
         name: &str,
         mut asked: ReadOptions,
-    ) -> Result<Response, HttpRefusal> {
+    ) -> Result<Response, Refusal> {
         let why = "the node has too many reads under way: try again, or ask another node";
-        let _place = self.places.try_acquire().map_err(|_| HttpRefusal::new(429, why))?;
+        let _place = self.places.try_acquire().map_err(|_| Refusal::new(429, why))?;
         let began = Instant::now();
         let cursor = match asked.cursor.take() {
             Some(cursor) => cursor,
@@ -165,11 +165,11 @@ impl Reads {
         }
     }
 
-    async fn take_room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, HttpRefusal> {
+    async fn take_room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Refusal> {
         let taken = self.room.clone().acquire_many_owned(bytes.min(self.room_bytes) as u32);
         let why = "the node holds too many large responses at once: try again";
         let taken = timeout(REST_READ_TIMEOUT, taken).await.ok().and_then(Result::ok);
-        taken.ok_or_else(|| HttpRefusal::new(503, why))
+        taken.ok_or_else(|| Refusal::new(503, why))
     }
 
     async fn respond(
@@ -177,7 +177,7 @@ impl Reads {
         found: RoundResult,
         mut cursor: Cursor,
         room: Option<OwnedSemaphorePermit>,
-    ) -> Result<Response, HttpRefusal> {
+    ) -> Result<Response, Refusal> {
         cursor.turn += usize::from(found.count > 0);
         let mut end = format!(r#"],"next":"{cursor}""#);
         if !found.unavailable.is_empty() {
@@ -204,11 +204,11 @@ struct RoundResult {
     has_moved: bool,
     /// The partitions that couldn't be read, and the reason for one of them.
     unavailable: Vec<i32>,
-    failure: Option<HttpRefusal>,
+    failure: Option<Refusal>,
 }
 
 impl RoundResult {
-    fn fail(&mut self, partitions: &[i32], refusal: HttpRefusal) {
+    fn fail(&mut self, partitions: &[i32], refusal: Refusal) {
         self.unavailable.extend(partitions);
         self.failure = self.failure.take().filter(is_final).or(Some(refusal));
     }
@@ -230,7 +230,7 @@ impl RunningRead<'_> {
     async fn round(
         &mut self,
         wait: Duration,
-    ) -> Result<ControlFlow<Response, RoundResult>, HttpRefusal> {
+    ) -> Result<ControlFlow<Response, RoundResult>, Refusal> {
         let topic = self.topic().await?;
         if !self.fits(&topic) {
             return self.of_another_topic(&topic).await.map(ControlFlow::Break);
@@ -256,15 +256,15 @@ impl RunningRead<'_> {
         Ok(ControlFlow::Continue(found))
     }
 
-    fn fits(&self, topic: &UsedTopic) -> bool {
+    fn fits(&self, topic: &Topic) -> bool {
         topic.id == self.cursor.topic && self.has_partitions_in(topic)
     }
 
-    fn has_partitions_in(&self, topic: &UsedTopic) -> bool {
+    fn has_partitions_in(&self, topic: &Topic) -> bool {
         self.cursor.partitions().end as usize <= topic.leaders.len()
     }
 
-    async fn topic(&self) -> Result<Rc<UsedTopic>, HttpRefusal> {
+    async fn topic(&self) -> Result<Rc<Topic>, Refusal> {
         if !self.is_stale {
             let topic = self.topics.recent(self.name, IfMissing::Refuse).await?;
             if self.fits(&topic) {
@@ -277,7 +277,7 @@ impl RunningRead<'_> {
     /// Asks all leaders at the same time. Returns what they have, by partition.
     async fn fetch(
         &mut self,
-        topic: &Rc<UsedTopic>,
+        topic: &Rc<Topic>,
         wait: Duration,
         found: &mut RoundResult,
     ) -> BTreeMap<i32, Fetched> {
@@ -319,7 +319,7 @@ impl RunningRead<'_> {
         fetched: &Fetched,
         bytes_left: &mut u64,
         found: &mut RoundResult,
-    ) -> Result<(), HttpRefusal> {
+    ) -> Result<(), Refusal> {
         check(fetched.code.0, None)?;
         let asked = &self.asked;
         let place = (self.name, fetched.partition);
@@ -337,7 +337,7 @@ impl RunningRead<'_> {
             found.count += 1;
             if is_full(found) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        let next = next.map_err(|why| HttpRefusal::new(500, format!("{why:#}")))?;
+        let next = next.map_err(|why| Refusal::new(500, format!("{why:#}")))?;
         found.has_moved |= next > fetched.from;
         *self.cursor.offset(fetched.partition) = next;
         Ok(())
@@ -345,7 +345,7 @@ impl RunningRead<'_> {
 
     /// The response to a cursor of a deleted topic with the same name, of a mirror's source, or of
     /// partitions that a restore has undone.
-    async fn of_another_topic(&self, topic: &UsedTopic) -> Result<Response, HttpRefusal> {
+    async fn of_another_topic(&self, topic: &Topic) -> Result<Response, Refusal> {
         if self.topics.confirm(self.name, Some(topic.id)).await? != topic.leaders.len() {
             return Err(is_behind());
         }
@@ -358,15 +358,11 @@ impl RunningRead<'_> {
         }
         let why = "the cursor belongs to another topic, or to an earlier one of this name: go on \
                    with next, which is this topic's beginning";
-        Ok(refused_with(&HttpRefusal::new(410, why), fields))
+        Ok(refused_with(&Refusal::new(410, why), fields))
     }
 
     /// The response to a cursor that retention has passed, or that lies beyond the end.
-    async fn out_of_range(
-        &self,
-        topic: &UsedTopic,
-        partitions: &[i32],
-    ) -> Result<Response, HttpRefusal> {
+    async fn out_of_range(&self, topic: &Topic, partitions: &[i32]) -> Result<Response, Refusal> {
         let mut next = self.cursor.clone();
         let mut gaps = Vec::new();
         let firsts = offsets_at(self.topics, topic, partitions, EARLIEST).await?;
@@ -391,18 +387,18 @@ impl RunningRead<'_> {
             json!({ "partition": partition, "offset": from, "next_offset": to })
         });
         let fields = json!({ "next": next.to_string(), "gaps": Vec::from_iter(gaps) });
-        Ok(refused_with(&HttpRefusal::new(410, cause + ": go on with next"), fields))
+        Ok(refused_with(&Refusal::new(410, cause + ": go on with next"), fields))
     }
 }
 
 async fn fetch_from(
     topics: &RecentTopics,
-    topic: &UsedTopic,
+    topic: &Topic,
     leader: i32,
-    from: &[(PartitionName, i64)],
+    from: &[(Key, i64)],
     options: FetchOptions,
-) -> Result<Vec<Fetched>, HttpRefusal> {
-    let failed = |why: anyhow::Error| HttpRefusal::new(503, format!("{why:#}"));
+) -> Result<Vec<Fetched>, Refusal> {
+    let failed = |why: anyhow::Error| Refusal::new(503, format!("{why:#}"));
     let ids = TopicIds::from([(topic.name.clone(), topic.id)]);
     let request = fetch_request(from, &ids, options).map_err(failed)?;
     let link = topics.brokers.link(leader, ConnectionPurpose::Fetch).await?;
@@ -413,7 +409,7 @@ async fn fetch_from(
     let all = fetched(&request, answer, from).map_err(failed)?;
     // A quota may have kept records back, and the caller must not take that for the end.
     if throttle_ms > 0 && all.iter().all(|part| part.is_empty() && part.code == ErrorCode::NONE) {
-        return Err(HttpRefusal::new(429, "the user has used up its quota consumer_byte_rate"));
+        return Err(Refusal::new(429, "the user has used up its quota consumer_byte_rate"));
     }
     Ok(all)
 }
@@ -423,7 +419,7 @@ async fn first_cursor(
     topics: &RecentTopics,
     name: &str,
     asked: &ReadOptions,
-) -> Result<Cursor, HttpRefusal> {
+) -> Result<Cursor, Refusal> {
     let topic = topics.ask(name, IfMissing::Refuse).await?;
     asked.partition.map_or(Ok(()), |partition| topic.check_partition(partition))?;
     cursor_at(topics, &topic, asked.partition, asked.from).await
@@ -431,10 +427,10 @@ async fn first_cursor(
 
 async fn cursor_at(
     topics: &RecentTopics,
-    topic: &UsedTopic,
+    topic: &Topic,
     only: Option<i32>,
     from: Position,
-) -> Result<Cursor, HttpRefusal> {
+) -> Result<Cursor, Refusal> {
     let partitions = match only {
         Some(partition) => vec![partition],
         None => Vec::from_iter(0..partition_count(topic)? as i32),
@@ -464,10 +460,10 @@ async fn cursor_at(
 /// The offset at a time, for each of these partitions.
 async fn offsets_at(
     topics: &RecentTopics,
-    topic: &UsedTopic,
+    topic: &Topic,
     partitions: &[i32],
     time: i64,
-) -> Result<BTreeMap<i32, i64>, HttpRefusal> {
+) -> Result<BTreeMap<i32, i64>, Refusal> {
     let mut all = BTreeMap::new();
     for (leader, partitions) in topic.by_leader(partitions.iter().copied()) {
         let offsets = topics.brokers.offsets(leader, &topic.name, &partitions, time).await?;
@@ -479,7 +475,7 @@ async fn offsets_at(
 }
 
 /// How many partitions a cursor of the whole topic has.
-fn partition_count(topic: &UsedTopic) -> Result<usize, HttpRefusal> {
+fn partition_count(topic: &Topic) -> Result<usize, Refusal> {
     match topic.leaders.len() {
         count @ ..=REST_CURSOR_PARTITIONS_MAX => Ok(count),
         count => Err(bad(format!(

@@ -20,7 +20,7 @@ use crate::shared::responses::{JSON, refused, response};
 use crate::shared::{self, Port, matches};
 use hutong_client::cluster::metadata_request;
 use hutong_node::config::RestConfig;
-use hutong_node::http::{Call, HttpRefusal, Request, Response, Site};
+use hutong_node::http::{Call, Refusal, Request, Response, Site};
 use hutong_tls::server::Handshake;
 
 /// What a request asks for.
@@ -78,7 +78,7 @@ impl Rest {
         Rest { port: Port::new(config, entrance), reads: Reads::new(room), room }
     }
 
-    async fn route(&self, request: &Request, mut call: Call) -> Result<Response, HttpRefusal> {
+    async fn route(&self, request: &Request, mut call: Call) -> Result<Response, Refusal> {
         let is_asked = |(method, path, ..): &&(&str, &str, Action, &[&str])| {
             *method == request.method && matches(path, &request.path)
         };
@@ -121,7 +121,7 @@ impl Rest {
     }
 
     /// Lists the topics that the caller may see, or the brokers, as Confluent's API does.
-    async fn list(&self, caller: &RecordsCaller, action: Action) -> Result<Response, HttpRefusal> {
+    async fn list(&self, caller: &RecordsCaller, action: Action) -> Result<Response, Refusal> {
         let request = metadata_request((action == Action::Brokers).then_some(&[][..]), false);
         let told = caller.topics.brokers.metadata(self.port.node.first_broker(), &request).await?;
         let list: Value = match action {
@@ -163,7 +163,7 @@ fn no_route(path: &str) -> Response {
     let methods = ROUTES.iter().filter(|(_, pattern, ..)| matches(pattern, path));
     let methods = Vec::from_iter(methods.map(|(method, ..)| *method)).join(", ");
     if !methods.is_empty() {
-        let refusal = HttpRefusal::new(405, format!("this path takes only {methods}"));
+        let refusal = Refusal::new(405, format!("this path takes only {methods}"));
         return refused(&refusal).with_header("allow", &methods.replace("GET", "GET, HEAD"));
     }
     let why = match path.starts_with("/consumers") {
@@ -175,5 +175,5 @@ fn no_route(path: &str) -> Response {
             format!("there is no such path: this port has {}", routes.join(", "))
         }
     };
-    refused(&HttpRefusal::new(404, why))
+    refused(&Refusal::new(404, why))
 }

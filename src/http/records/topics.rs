@@ -15,7 +15,7 @@ use super::limits::REST_READ_TIMEOUT;
 use crate::shared::brokers::{Brokers, is_behind};
 use crate::shared::limits::{PORT_LINK_IDLE, PORT_METADATA_AGE};
 use hutong_client::cluster::{metadata_request, topic};
-use hutong_node::http::HttpRefusal;
+use hutong_node::http::Refusal;
 use hutong_node::mail::WriteRules;
 use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -26,7 +26,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// A topic with at least one partition.
-pub struct UsedTopic {
+pub struct Topic {
     pub name: TopicName,
     pub id: TopicId,
     /// The broker that leads each partition, or -1.
@@ -35,7 +35,7 @@ pub struct UsedTopic {
     asked: Instant,
 }
 
-impl UsedTopic {
+impl Topic {
     /// The broker that leads a partition, or -1.
     pub fn leader(&self, partition: i32) -> i32 {
         self.leaders.get(partition as usize).copied().unwrap_or(-1)
@@ -50,7 +50,7 @@ impl UsedTopic {
     }
 
     /// Fails if the topic lacks a partition that the caller has named.
-    pub fn check_partition(&self, partition: i32) -> Result<(), HttpRefusal> {
+    pub fn check_partition(&self, partition: i32) -> Result<(), Refusal> {
         let last = self.leaders.len() as i32 - 1;
         if (0..=last).contains(&partition) {
             return Ok(());
@@ -59,7 +59,7 @@ impl UsedTopic {
             "there is no partition {partition}, since the topic's last one is {last}: name \
              another, or none"
         );
-        Err(HttpRefusal::new(404, why))
+        Err(Refusal::new(404, why))
     }
 }
 
@@ -73,7 +73,7 @@ pub enum IfMissing {
 /// The topics that a caller has used lately.
 pub struct RecentTopics {
     pub brokers: Brokers,
-    known: RefCell<HashMap<String, Rc<UsedTopic>>>,
+    known: RefCell<HashMap<String, Rc<Topic>>>,
     /// Held while this node is asked, so that concurrent requests share one question.
     asking: Mutex<()>,
 }
@@ -84,11 +84,7 @@ impl RecentTopics {
     }
 
     /// The topic as it was a moment ago.
-    pub async fn recent(
-        &self,
-        name: &str,
-        if_missing: IfMissing,
-    ) -> Result<Rc<UsedTopic>, HttpRefusal> {
+    pub async fn recent(&self, name: &str, if_missing: IfMissing) -> Result<Rc<Topic>, Refusal> {
         match self.known(name).filter(|topic| topic.asked.elapsed() < PORT_METADATA_AGE) {
             Some(topic) => Ok(topic),
             None => self.present(name, if_missing).await,
@@ -96,20 +92,12 @@ impl RecentTopics {
     }
 
     /// The topic as it is now. Waits while it is being created.
-    pub async fn present(
-        &self,
-        name: &str,
-        if_missing: IfMissing,
-    ) -> Result<Rc<UsedTopic>, HttpRefusal> {
+    pub async fn present(&self, name: &str, if_missing: IfMissing) -> Result<Rc<Topic>, Refusal> {
         Box::pin(retry(async || self.ask(name, if_missing).await)).await
     }
 
     /// Asks for the topic once.
-    pub async fn ask(
-        &self,
-        name: &str,
-        if_missing: IfMissing,
-    ) -> Result<Rc<UsedTopic>, HttpRefusal> {
+    pub async fn ask(&self, name: &str, if_missing: IfMissing) -> Result<Rc<Topic>, Refusal> {
         let wanted = Instant::now();
         let asking = self.asking.lock().await;
         if let Some(topic) = self.known(name).filter(|topic| topic.asked > wanted) {
@@ -130,7 +118,7 @@ impl RecentTopics {
         partitions.sort_by_key(|partition| partition.partition_index);
         let leaders = partitions.iter().map(|partition| *partition.leader_id).collect();
         let id = TopicId(*told.topic_id.as_bytes());
-        let found = Rc::new(UsedTopic { name: topic(name), id, leaders, rules, asked });
+        let found = Rc::new(Topic { name: topic(name), id, leaders, rules, asked });
         self.known.borrow_mut().insert(name.to_owned(), found.clone());
         Ok(found)
     }
@@ -138,7 +126,7 @@ impl RecentTopics {
     /// Fails unless the controller has the same id for this name, or none. This node may not have
     /// heard of the last change yet, and a caller must not give up because of that. Returns the
     /// controller's number of partitions.
-    pub async fn confirm(&self, name: &str, id: Option<TopicId>) -> Result<usize, HttpRefusal> {
+    pub async fn confirm(&self, name: &str, id: Option<TopicId>) -> Result<usize, Refusal> {
         let own = self.brokers.node.first_broker();
         let controller = self.brokers.metadata(own, &metadata_request(Some(&[]), false)).await?;
         let controller = Some(*controller.controller_id).filter(|id| *id >= 0);
@@ -160,16 +148,16 @@ impl RecentTopics {
         self.brokers.tidy() || !known.is_empty()
     }
 
-    fn known(&self, name: &str) -> Option<Rc<UsedTopic>> {
+    fn known(&self, name: &str) -> Option<Rc<Topic>> {
         self.known.borrow().get(name).cloned()
     }
 
-    async fn explain(&self, name: &str, if_missing: IfMissing, code: ErrorCode) -> HttpRefusal {
+    async fn explain(&self, name: &str, if_missing: IfMissing, code: ErrorCode) -> Refusal {
         match code {
             ErrorCode::INVALID_TOPIC_EXCEPTION => {
                 let why =
                     "a topic's name has up to 249 of a-z A-Z 0-9 . _ -, and is neither . nor ..";
-                HttpRefusal::new(400, why)
+                Refusal::new(400, why)
             }
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
                 let why = match if_missing {
@@ -179,7 +167,7 @@ impl RecentTopics {
                     ),
                     IfMissing::Refuse => format!("there is no topic {name}: check its name"),
                 };
-                self.confirm(name, None).await.err().unwrap_or_else(|| HttpRefusal::new(404, why))
+                self.confirm(name, None).await.err().unwrap_or_else(|| Refusal::new(404, why))
             }
             _ => check(code.0, None).err().unwrap_or_else(is_behind),
         }
@@ -187,7 +175,7 @@ impl RecentTopics {
 }
 
 /// Repeats an attempt until it succeeds, fails for good, or has failed for too long.
-pub async fn retry<T>(attempt: impl AsyncFn() -> Result<T, HttpRefusal>) -> Result<T, HttpRefusal> {
+pub async fn retry<T>(attempt: impl AsyncFn() -> Result<T, Refusal>) -> Result<T, Refusal> {
     let began = Instant::now();
     loop {
         match attempt().await {
@@ -203,6 +191,6 @@ pub async fn pause(failing_since: Instant) {
     sleep((failing_since.elapsed() / 2).clamp(PAUSE_MIN, PAUSE_MAX)).await;
 }
 
-fn only_topic(mut answer: MetadataResponse) -> Result<MetadataResponseTopic, HttpRefusal> {
+fn only_topic(mut answer: MetadataResponse) -> Result<MetadataResponseTopic, Refusal> {
     answer.topics.pop().ok_or_else(is_behind)
 }

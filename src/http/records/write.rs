@@ -11,12 +11,12 @@ use tokio::time::Instant;
 use super::answers::{UNKNOWN, WriteResults};
 use super::backlog::{RequestRecords, batch_of};
 use super::limits::REST_WRITE_TIMEOUT;
-use super::topics::{IfMissing, RecentTopics, UsedTopic};
+use super::topics::{IfMissing, RecentTopics, Topic};
 use super::writer::TopicWriter;
 use crate::shared::brokers::is_behind;
-use hutong_client::json::JsonRecord;
+use hutong_client::json::Entry;
 use hutong_client::records::now_ms;
-use hutong_node::http::HttpRefusal;
+use hutong_node::http::Refusal;
 use hutong_node::mail::WriteRules;
 use hutong_node::registry::SchemaVerdict;
 use hutong_protocol::kafka::partitioner::partition_of_key;
@@ -33,8 +33,8 @@ impl Writers {
         &self,
         topics: &Rc<RecentTopics>,
         name: &str,
-        entries: Vec<JsonRecord>,
-    ) -> Result<WriteResults, HttpRefusal> {
+        entries: Vec<Entry>,
+    ) -> Result<WriteResults, Refusal> {
         let mut topic = topics.recent(name, IfMissing::Create).await?;
         if check_all(&topic, &entries).is_err() {
             // The caller may just have changed the topic, as the last refusal has advised.
@@ -79,8 +79,7 @@ impl Writers {
         parts.into_iter().for_each(|(partition, part)| writer.send(partition, part));
         let mut parts = Vec::with_capacity(told.len());
         for (partition, fate) in told {
-            let is_lost =
-                |_| Err(HttpRefusal::new(UNKNOWN, "the node has lost track of the records"));
+            let is_lost = |_| Err(Refusal::new(UNKNOWN, "the node has lost track of the records"));
             let mut fate = fate.await.unwrap_or_else(is_lost);
             if let (Err(refusal), 1) = (&mut fate, places.len()) {
                 refusal.why = refusal.why.replacen(" of record 0 ", " ", 1);
@@ -97,12 +96,7 @@ impl Writers {
         !all.is_empty()
     }
 
-    fn writer(
-        &self,
-        topics: &Rc<RecentTopics>,
-        name: &str,
-        topic: &Rc<UsedTopic>,
-    ) -> Rc<TopicWriter> {
+    fn writer(&self, topics: &Rc<RecentTopics>, name: &str, topic: &Rc<Topic>) -> Rc<TopicWriter> {
         let mut all = self.0.borrow_mut();
         if let Some(writer) = all.get(name) {
             writer.follow(topic);
@@ -114,12 +108,12 @@ impl Writers {
     }
 }
 
-fn check_all(topic: &UsedTopic, entries: &[JsonRecord]) -> Result<(), HttpRefusal> {
+fn check_all(topic: &Topic, entries: &[Entry]) -> Result<(), Refusal> {
     entries.iter().zip(1..).try_for_each(|(entry, number): (_, usize)| {
         let named = entry.partition.map_or(Ok(()), |partition| topic.check_partition(partition));
         named.and_then(|()| check(&topic.rules, entry)).map_err(|refusal| match entries.len() {
             1 => refusal,
-            _ => HttpRefusal::new(refusal.status, format!("record {number}: {}", refusal.why)),
+            _ => Refusal::new(refusal.status, format!("record {number}: {}", refusal.why)),
         })
     })
 }
@@ -127,9 +121,9 @@ fn check_all(topic: &UsedTopic, entries: &[JsonRecord]) -> Result<(), HttpRefusa
 /// Refuses records of which one doesn't fit the topic's schemas.
 async fn check_schemas(
     topics: &RecentTopics,
-    topic: &UsedTopic,
-    entries: &[JsonRecord],
-) -> Result<(), HttpRefusal> {
+    topic: &Topic,
+    entries: &[Entry],
+) -> Result<(), Refusal> {
     let Some(checks) = topic.rules.schemas.clone() else { return Ok(()) };
     let schemas = &topics.brokers.node.entrance.facts.schemas;
     let batch = batch_of(entries.iter(), BatchProducer::NONE).into();
@@ -137,15 +131,15 @@ async fn check_schemas(
         SchemaVerdict::Passed => Ok(()),
         SchemaVerdict::Mismatch { index, why } => {
             let why = why.replacen(&format!(" of record {index} "), " ", 1);
-            Err(HttpRefusal::new(422, format!("record {}: {why}", index + 1)))
+            Err(Refusal::new(422, format!("record {}: {why}", index + 1)))
         }
-        SchemaVerdict::Unreadable(error) => Err(HttpRefusal::new(413, error.to_string())),
+        SchemaVerdict::Unreadable(error) => Err(Refusal::new(413, error.to_string())),
         SchemaVerdict::Unknown => Err(is_behind()),
     }
 }
 
 /// Refuses a record that the topic's leaders would refuse.
-fn check(rules: &WriteRules, entry: &JsonRecord) -> Result<(), HttpRefusal> {
+fn check(rules: &WriteRules, entry: &Entry) -> Result<(), Refusal> {
     let alone = || batch_of([entry].into_iter(), BatchProducer::NONE);
     let bytes_max = rules.batch_bytes_max;
     if BATCH_HEADER_BYTES + entry.bytes() > bytes_max
@@ -156,10 +150,10 @@ fn check(rules: &WriteRules, entry: &JsonRecord) -> Result<(), HttpRefusal> {
             "the record takes {bytes} bytes in a batch, and the topic allows {bytes_max}: shorten \
              it, or raise the topic's max.message.bytes"
         );
-        return Err(HttpRefusal::new(413, why));
+        return Err(Refusal::new(413, why));
     }
     if rules.needs_keys && entry.key.is_none() {
-        return Err(HttpRefusal::new(422, "the topic is compacted, so give the record a key"));
+        return Err(Refusal::new(422, "the topic is compacted, so give the record a key"));
     }
     let mut checked = Ok(());
     if let (Some(time), Some((before_ms, after_ms))) = (entry.timestamp, rules.timestamp_limits_ms)
@@ -176,5 +170,5 @@ fn check(rules: &WriteRules, entry: &JsonRecord) -> Result<(), HttpRefusal> {
     }
     // The broker's words name the record by its place in a batch, which the caller doesn't know.
     let words = |error: String| error.replace("record 0 of the batch", "the record");
-    checked.map_err(|error| HttpRefusal::new(422, words(error.to_string())))
+    checked.map_err(|error| Refusal::new(422, words(error.to_string())))
 }

@@ -16,11 +16,11 @@ use uuid::Uuid;
 
 use super::backlog::{CallerBacklog, RequestRecords};
 use super::limits::REST_PRODUCE_BYTES_MAX;
-use super::topics::{IfMissing, RecentTopics, UsedTopic, pause};
+use super::topics::{IfMissing, RecentTopics, Topic, pause};
 use crate::shared::limits::{PORT_BROKER_TIMEOUT, PORT_CALLER_IDLE};
-use crate::shared::link::{ConnectionPurpose, IdleConnection};
+use crate::shared::link::{ConnectionPurpose, Link};
 use hutong_client::topic::offsets::LATEST;
-use hutong_node::http::HttpRefusal;
+use hutong_node::http::Refusal;
 use hutong_protocol::kafka::record_batch::BatchProducer;
 
 /// The first version of Produce that has topic ids. A name may pass to another topic while a batch
@@ -33,7 +33,7 @@ const PAUSE_STEP: Duration = Duration::from_millis(250);
 
 pub struct TopicWriter {
     topics: Rc<RecentTopics>,
-    topic: RefCell<Rc<UsedTopic>>,
+    topic: RefCell<Rc<Topic>>,
     backlogs: RefCell<BTreeMap<i32, CallerBacklog>>,
     /// The partitions with records, by the leader to which they are sent. Each leader here has a
     /// task. Only that task takes a partition away, so no other sends it meanwhile.
@@ -46,7 +46,7 @@ pub struct TopicWriter {
 }
 
 impl TopicWriter {
-    pub fn new(topics: Rc<RecentTopics>, topic: Rc<UsedTopic>) -> TopicWriter {
+    pub fn new(topics: Rc<RecentTopics>, topic: Rc<Topic>) -> TopicWriter {
         let (backlogs, busy, producer) = Default::default();
         let turn = Cell::new(fastrand::u32(..) as usize);
         let used = Cell::new(Instant::now());
@@ -54,7 +54,7 @@ impl TopicWriter {
     }
 
     /// Takes the topic's newest metadata.
-    pub fn follow(&self, topic: &Rc<UsedTopic>) {
+    pub fn follow(&self, topic: &Rc<Topic>) {
         self.topic.replace(topic.clone());
     }
 
@@ -145,7 +145,7 @@ impl TopicWriter {
 
     /// Sends a batch of each partition. Returns false if one of them has to be tried again. An
     /// error means that nothing was sent.
-    async fn round(&self, leader: i32, partitions: &[i32]) -> Result<bool, HttpRefusal> {
+    async fn round(&self, leader: i32, partitions: &[i32]) -> Result<bool, Refusal> {
         let brokers = &self.topics.brokers;
         let topic = self.topic.borrow().clone();
         for partition in partitions {
@@ -175,7 +175,7 @@ impl TopicWriter {
         let told = answer.iter().flat_map(|answer| &answer.responses);
         let told = told.flat_map(|topic| &topic.partition_responses);
         let told = BTreeMap::from_iter(told.map(|told| (told.index, told)));
-        let is_missing = || HttpRefusal::new(503, "the leader's answer leaves out a partition");
+        let is_missing = || Refusal::new(503, "the leader's answer leaves out a partition");
         let why_untold = || answer.as_ref().err().cloned().unwrap_or_else(is_missing);
         let mut backlogs = self.backlogs.borrow_mut();
         let mut has_worked = unproven.is_empty();
@@ -188,7 +188,7 @@ impl TopicWriter {
 
     fn request<'a>(
         &self,
-        topic: &UsedTopic,
+        topic: &Topic,
         partitions: impl Iterator<Item = &'a i32>,
     ) -> ProduceRequest {
         let mut backlogs = self.backlogs.borrow_mut();
@@ -211,7 +211,7 @@ impl TopicWriter {
     }
 
     /// Gives a producer id to each partition that has none.
-    async fn give_ids(&self, partitions: &[i32]) -> Result<(), HttpRefusal> {
+    async fn give_ids(&self, partitions: &[i32]) -> Result<(), Refusal> {
         let has_spent_id = |partition: &i32| self.backlogs.borrow()[partition].has_spent_id;
         if self.producer.get().is_none() || partitions.iter().any(has_spent_id) {
             self.producer.set(Some(Box::pin(self.topics.brokers.new_producer()).await?));
@@ -227,12 +227,7 @@ impl TopicWriter {
 
     /// Asks a broker whether it leads the partitions that it has lately failed. Returns those that
     /// it still fails.
-    async fn probe(
-        &self,
-        leader: i32,
-        topic: &UsedTopic,
-        all: &[i32],
-    ) -> Result<Vec<i32>, HttpRefusal> {
+    async fn probe(&self, leader: i32, topic: &Topic, all: &[i32]) -> Result<Vec<i32>, Refusal> {
         let needs_probe = |partition: &i32| self.backlogs.borrow()[partition].needs_probe();
         let asked = Vec::from_iter(all.iter().copied().filter(needs_probe));
         if asked.is_empty() {
@@ -249,15 +244,15 @@ impl TopicWriter {
 
     /// Waits for a part of a quota's pause. Records that were sent meanwhile would be in doubt at
     /// their deadline. Here they are certainly not written.
-    async fn sit_out(&self, link: IdleConnection, partitions: &[i32]) {
+    async fn sit_out(&self, link: Link, partitions: &[i32]) {
         let why = "the user has used up its quota producer_byte_rate";
-        self.hold_up(partitions, &HttpRefusal::new(429, why));
+        self.hold_up(partitions, &Refusal::new(429, why));
         let until = link.paused_until.min(Instant::now() + PAUSE_STEP);
         self.topics.brokers.keep(link);
         sleep_until(until).await;
     }
 
-    fn hold_up(&self, partitions: &[i32], refusal: &HttpRefusal) {
+    fn hold_up(&self, partitions: &[i32], refusal: &Refusal) {
         let mut backlogs = self.backlogs.borrow_mut();
         partitions
             .iter()

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 
 use super::api::{Api, BlockingWork, Host, Problem, Rights, RoutedRequest};
 use hutong_client::cluster::Cluster;
-use hutong_node::http::{HttpRefusal, Response};
+use hutong_node::http::{Refusal, Response};
 use hutong_node::metrics::NodeFacts;
 use hutong_node::registry::Schemas;
 
@@ -39,7 +39,7 @@ struct OwnThread<'a>(RefCell<&'a mut Cluster>);
 impl Host for OwnThread<'_> {
     async fn metadata(&self, request: &MetadataRequest) -> Result<MetadataResponse, Problem> {
         let answer = self.0.borrow_mut().any().send(request);
-        answer.map_err(|error| HttpRefusal::new(503, error.to_string()).into())
+        answer.map_err(|error| Refusal::new(503, error.to_string()).into())
     }
 
     async fn run<T: Send + 'static>(

@@ -15,7 +15,7 @@ use crate::shared::entrance::Entrance;
 use crate::shared::limits::{PORT_CLIENT_TIMEOUT, PORT_CLIENTS_MAX};
 use crate::shared::{self, Port};
 use hutong_node::config::RestConfig;
-use hutong_node::http::{Call, HttpRefusal, Jobs, Priority, Request, Response, Site};
+use hutong_node::http::{Call, Jobs, Priority, Refusal, Request, Response, Site};
 use hutong_tls::server::Handshake;
 
 /// All that the requests with one login share.
@@ -60,7 +60,7 @@ impl RegistryPort {
         }
     }
 
-    async fn route(&self, request: &Request, mut call: Call) -> Result<Response, HttpRefusal> {
+    async fn route(&self, request: &Request, mut call: Call) -> Result<Response, Refusal> {
         let caller = self.port.logins.caller(request, call.connected()).await?;
         let asked = match RoutedRequest::new(&request.method, &request.path, &request.query) {
             Ok(asked) => asked,

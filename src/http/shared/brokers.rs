@@ -11,12 +11,12 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::Request;
 
 use super::limits::{PORT_BROKER_TIMEOUT, PORT_DIALS_MAX, PORT_LINK_IDLE};
-use super::link::{ConnectionPurpose, IdleConnection};
+use super::link::{ConnectionPurpose, Link};
 use crate::shared::entrance::Entrance;
 use hutong_client::connection::{Connection, Endpoint, in_words};
 use hutong_client::login::Login;
 use hutong_node::config::RestApi;
-use hutong_node::http::{HttpRefusal, Jobs, Priority};
+use hutong_node::http::{Jobs, Priority, Refusal};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{NodeId, ShardId, broker_id, node_and_shard_of};
 
@@ -56,11 +56,11 @@ struct Dialer {
 
 impl Dialer {
     /// Fails with 401 if a broker refuses the login.
-    fn open(&self, at: &Endpoint) -> Result<Connection, HttpRefusal> {
-        let login = self.secured().map_err(|error| HttpRefusal::new(503, format!("{error:#}")))?;
+    fn open(&self, at: &Endpoint) -> Result<Connection, Refusal> {
+        let login = self.secured().map_err(|error| Refusal::new(503, format!("{error:#}")))?;
         Connection::open_as(at, PORT_BROKER_TIMEOUT, &login).map_err(|error| {
             let is_refused = error.is_refusal() && login.mechanism().is_some();
-            HttpRefusal::new(if is_refused { 401 } else { 503 }, error.to_string())
+            Refusal::new(if is_refused { 401 } else { 503 }, error.to_string())
         })
     }
 
@@ -79,7 +79,7 @@ pub struct Brokers {
     pub node: Rc<LocalNode>,
     dialer: Arc<Dialer>,
     addresses: RefCell<BTreeMap<i32, Endpoint>>,
-    idle: RefCell<Vec<IdleConnection>>,
+    idle: RefCell<Vec<Link>>,
     /// Whether a broker of this node has refused the login since it was last checked.
     pub is_refused: Cell<bool>,
 }
@@ -93,7 +93,7 @@ impl Brokers {
 
     /// Logs in at this node on a new connection. A login that has never worked waits in a line of
     /// its own, since brokers delay their refusals.
-    pub async fn log_in(&self, is_first: bool) -> Result<(), HttpRefusal> {
+    pub async fn log_in(&self, is_first: bool) -> Result<(), Refusal> {
         let jobs = if is_first { &self.node.first_dials } else { &self.node.own_dials };
         let broker = self.node.first_broker();
         let at = self.node.entrance.shard(0);
@@ -107,42 +107,37 @@ impl Brokers {
     }
 
     /// A connection for one request. [`Brokers::keep`] takes it back.
-    pub async fn link(
-        &self,
-        broker: i32,
-        purpose: ConnectionPurpose,
-    ) -> Result<IdleConnection, HttpRefusal> {
+    pub async fn link(&self, broker: i32, purpose: ConnectionPurpose) -> Result<Link, Refusal> {
         if let Some(link) = self.take_idle(broker, purpose) {
             return Ok(link);
         }
         let node = &self.node;
         let (jobs, at) = match node_and_shard_of(broker) {
-            None => return Err(HttpRefusal::new(503, in_words(ErrorCode::LEADER_NOT_AVAILABLE.0))),
+            None => return Err(Refusal::new(503, in_words(ErrorCode::LEADER_NOT_AVAILABLE.0))),
             // In a container, the address that clients are told may only work from outside.
             Some((of, shard)) if of.0 == node.entrance.facts.node => {
                 (&node.own_dials, Some(node.entrance.shard(shard.0)))
             }
             Some(_) => (&node.other_dials, self.addresses.borrow().get(&broker).cloned()),
         };
-        let at = at.ok_or_else(|| HttpRefusal::new(503, format!("broker {broker} is down")))?;
+        let at = at.ok_or_else(|| Refusal::new(503, format!("broker {broker} is down")))?;
         match self.dial(jobs, broker, purpose, at).await {
             // Another node may not know the user yet, or may show a wrong certificate.
-            Err(HttpRefusal { status: 401, why }) => {
+            Err(Refusal { status: 401, why }) => {
                 self.log_in(false).await.map_err(|refusal| match refusal.status {
-                    401 => HttpRefusal::new(
-                        401,
-                        "the login no longer works: check the user or the token",
-                    ),
+                    401 => {
+                        Refusal::new(401, "the login no longer works: check the user or the token")
+                    }
                     _ => refusal,
                 })?;
-                Err(HttpRefusal::new(503, why))
+                Err(Refusal::new(503, why))
             }
             link => link,
         }
     }
 
     /// Keeps a connection for a later request.
-    pub fn keep(&self, link: IdleConnection) {
+    pub fn keep(&self, link: Link) {
         self.idle.borrow_mut().push(link);
     }
 
@@ -158,7 +153,7 @@ impl Brokers {
         &self,
         broker: i32,
         request: &MetadataRequest,
-    ) -> Result<MetadataResponse, HttpRefusal> {
+    ) -> Result<MetadataResponse, Refusal> {
         let answer = self.ask(broker, METADATA_VERSION, request).await?;
         self.addresses.borrow_mut().extend(answer.brokers.iter().map(|broker| {
             (*broker.node_id, Endpoint { host: broker.host.to_string(), port: broker.port as u16 })
@@ -172,14 +167,14 @@ impl Brokers {
         broker: i32,
         version: i16,
         request: &R,
-    ) -> Result<R::Response, HttpRefusal> {
+    ) -> Result<R::Response, Refusal> {
         let link = self.link(broker, ConnectionPurpose::Questions).await?;
         let (link, answer) = link.ask(version, request, Duration::ZERO).await?;
         self.keep(link);
         Ok(answer)
     }
 
-    fn take_idle(&self, broker: i32, purpose: ConnectionPurpose) -> Option<IdleConnection> {
+    fn take_idle(&self, broker: i32, purpose: ConnectionPurpose) -> Option<Link> {
         let mut idle = self.idle.borrow_mut();
         loop {
             let at =
@@ -197,15 +192,14 @@ impl Brokers {
         broker: i32,
         purpose: ConnectionPurpose,
         at: Endpoint,
-    ) -> Result<IdleConnection, HttpRefusal> {
+    ) -> Result<Link, Refusal> {
         let dialer = self.dialer.clone();
         let connection = jobs.run(move || dialer.open(&at)).await??;
-        IdleConnection::new(broker, purpose, connection)
-            .map_err(|error| HttpRefusal::new(503, error.to_string()))
+        Link::new(broker, purpose, connection).map_err(|error| Refusal::new(503, error.to_string()))
     }
 }
 
 /// The refusal of a node that doesn't know what its cluster does.
-pub fn is_behind() -> HttpRefusal {
-    HttpRefusal::new(503, "this node lags behind its cluster, or reaches no majority of it")
+pub fn is_behind() -> Refusal {
+    Refusal::new(503, "this node lags behind its cluster, or reaches no majority of it")
 }

@@ -4,13 +4,13 @@
 //! another site. Other programs send no such header.
 
 use hutong_node::config::{RestApi, RestConfig};
-use hutong_node::http::{HttpRefusal, Request, Response, hosts};
+use hutong_node::http::{Refusal, Request, Response, hosts};
 
 /// Refuses a request from a site that isn't listed. Returns the origin of one that is.
 pub fn listed_origin<'a>(
     config: &'a RestConfig,
     request: &Request,
-) -> Result<Option<&'a str>, HttpRefusal> {
+) -> Result<Option<&'a str>, Refusal> {
     if !request.headers().any(|(name, _)| name == "origin") {
         return Ok(None);
     }
@@ -18,17 +18,17 @@ pub fn listed_origin<'a>(
         config.origins.iter().find(|origin| request.header("origin") == Some(origin.as_str()));
     let name = config.api.name();
     let why = format!("this port takes no requests from that web site: add it to --{name}-origins");
-    listed.map(|origin| Some(origin.as_str())).ok_or_else(|| HttpRefusal::new(403, why))
+    listed.map(|origin| Some(origin.as_str())).ok_or_else(|| Refusal::new(403, why))
 }
 
 /// Refuses a request under a foreign name, with which a site could pass for this port itself. That
 /// only matters without a login, since a browser has none for such a name.
-pub fn check_host(config: &RestConfig, request: &Request) -> Result<(), HttpRefusal> {
+pub fn check_host(config: &RestConfig, request: &Request) -> Result<(), Refusal> {
     let is_own = |host: &str| hosts::is_own(config.address, &config.hosts, host);
     let mut named = request.headers().filter(|(name, _)| *name == "host");
     match named.all(|(_, host)| str::from_utf8(host).is_ok_and(is_own)) {
         true => Ok(()),
-        false => Err(HttpRefusal::new(
+        false => Err(Refusal::new(
             403,
             format!(
                 "this port doesn't answer under that host name: add it to --{}-hosts",

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::limits::PORT_BROKER_TIMEOUT;
 use hutong_client::connection::{Connection, put_frame};
 use hutong_client::login::renew_after;
-use hutong_node::http::{HttpRefusal, HttpStream};
+use hutong_node::http::{HttpStream, Refusal};
 
 /// The client id of all requests, by which a quota can name them.
 const CLIENT_ID: &str = "hutong-http";
@@ -32,7 +32,7 @@ pub enum ConnectionPurpose {
 }
 
 /// A connection that has logged in, and has no request under way.
-pub struct IdleConnection {
+pub struct Link {
     pub broker: i32,
     pub purpose: ConnectionPurpose,
     stream: HttpStream,
@@ -44,24 +44,16 @@ pub struct IdleConnection {
     ends: Option<Instant>,
 }
 
-impl IdleConnection {
+impl Link {
     pub fn new(
         broker: i32,
         purpose: ConnectionPurpose,
         connection: Connection,
-    ) -> io::Result<IdleConnection> {
+    ) -> io::Result<Link> {
         let now = Instant::now();
         let ends = connection.session().and_then(|session| now.checked_add(renew_after(session)));
         let stream = HttpStream::adopt(connection.into_stream())?;
-        Ok(IdleConnection {
-            broker,
-            purpose,
-            stream,
-            correlation_id: 0,
-            paused_until: now,
-            used: now,
-            ends,
-        })
+        Ok(Link { broker, purpose, stream, correlation_id: 0, paused_until: now, used: now, ends })
     }
 
     /// Whether the login still counts, and the broker hasn't closed the connection. A batch that is
@@ -85,18 +77,18 @@ impl IdleConnection {
         version: i16,
         request: &R,
         wait: Duration,
-    ) -> Result<(IdleConnection, R::Response), HttpRefusal> {
+    ) -> Result<(Link, R::Response), Refusal> {
         let broker = self.broker;
         let deadline = self.paused_until.max(Instant::now()) + wait + PORT_BROKER_TIMEOUT;
         let outcome = timeout_at(deadline, self.exchange(version, request)).await;
         let why = match outcome {
             Ok(Ok(response)) => {
-                return Ok((IdleConnection { used: Instant::now(), ..self }, response));
+                return Ok((Link { used: Instant::now(), ..self }, response));
             }
             Ok(Err(error)) => format!("the connection to broker {broker} broke: {error}"),
             Err(_) => format!("broker {broker} doesn't answer"),
         };
-        Err(HttpRefusal::new(503, why))
+        Err(Refusal::new(503, why))
     }
 
     async fn exchange<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response> {

@@ -23,7 +23,7 @@ use super::limits::{
 use crate::shared::entrance::Entrance;
 use hutong_client::login::Login;
 use hutong_client::records::now_ms;
-use hutong_node::http::{HttpRefusal, Request};
+use hutong_node::http::{Refusal, Request};
 use hutong_protocol::limits::USER_NAME_BYTES_MAX;
 use hutong_protocol::model::time::Wallclock;
 use hutong_protocol::security::audit::AuditEvent;
@@ -47,7 +47,7 @@ struct KnownLogin<C> {
     /// The caller and its mechanism, and when the last check began that has succeeded.
     accepted: RefCell<Option<(Rc<C>, Mechanism, Instant)>>,
     /// Held during a check. It has the last failure with its time, for the requests that waited.
-    checking: Mutex<Option<(Instant, HttpRefusal)>>,
+    checking: Mutex<Option<(Instant, Refusal)>>,
     used: Cell<Instant>,
 }
 
@@ -138,11 +138,7 @@ impl<C: LoginState> Logins<C> {
     }
 
     /// The caller of a request on an HTTP connection that began at this time.
-    pub async fn caller(
-        &self,
-        request: &Request,
-        connected: Instant,
-    ) -> Result<Rc<C>, HttpRefusal> {
+    pub async fn caller(&self, request: &Request, connected: Instant) -> Result<Rc<C>, Refusal> {
         let from = request.route.client;
         let now = Instant::now();
         self.admit(from, now).await?;
@@ -150,7 +146,7 @@ impl<C: LoginState> Logins<C> {
             return Ok(caller.clone());
         }
         let why = "this needs a login: send the header Authorization, as 'curl -u USER' does";
-        let header = request.header("authorization").ok_or_else(|| HttpRefusal::new(401, why))?;
+        let header = request.header("authorization").ok_or_else(|| Refusal::new(401, why))?;
         let known = self.find(header, now);
         match known.caller(connected, now) {
             Some(caller) => Ok(caller),
@@ -180,12 +176,12 @@ impl<C: LoginState> Logins<C> {
     }
 
     /// Refuses a caller whom the brokers can't judge.
-    async fn admit(&self, from: IpAddr, now: Instant) -> Result<(), HttpRefusal> {
+    async fn admit(&self, from: IpAddr, now: Instant) -> Result<(), Refusal> {
         let entrance = &self.node.entrance;
         if entrance.listener.needs_certificate() {
             let why = "every listener with a login asks for a client's certificate, and this port \
                        has none to show: add a SASL_SSL listener that doesn't";
-            return Err(HttpRefusal::new(403, why));
+            return Err(Refusal::new(403, why));
         }
         if from.is_loopback() {
             return Ok(());
@@ -201,7 +197,7 @@ impl<C: LoginState> Logins<C> {
         };
         let why = "some ACLs name hosts, and the brokers would see the node's address instead of \
                    yours: use a Kafka client, or write these ACLs without hosts";
-        if name_hosts { Err(HttpRefusal::new(403, why)) } else { Ok(()) }
+        if name_hosts { Err(Refusal::new(403, why)) } else { Ok(()) }
     }
 
     fn find(&self, header: &str, now: Instant) -> Rc<KnownLogin<C>> {
@@ -237,7 +233,7 @@ impl<C: LoginState> Logins<C> {
         header: &str,
         from: IpAddr,
         (connected, arrived): (Instant, Instant),
-    ) -> Result<Rc<C>, HttpRefusal> {
+    ) -> Result<Rc<C>, Refusal> {
         let mut last_failure = known.checking.lock().await;
         if let Some(caller) = known.caller(connected, arrived) {
             return Ok(caller);
@@ -255,10 +251,10 @@ impl<C: LoginState> Logins<C> {
         known: &KnownLogin<C>,
         header: &str,
         from: IpAddr,
-    ) -> Result<Rc<C>, HttpRefusal> {
+    ) -> Result<Rc<C>, Refusal> {
         let why = "the header Authorization can't be read: send Basic with a user and a password, \
                    or Bearer with a token";
-        let credentials = Credentials::parse(header).ok_or_else(|| HttpRefusal::new(401, why))?;
+        let credentials = Credentials::parse(header).ok_or_else(|| Refusal::new(401, why))?;
         let began = Instant::now();
         let earlier = known.accepted.borrow().clone();
         let (mechanism, outcome) = match earlier {
@@ -274,14 +270,14 @@ impl<C: LoginState> Logins<C> {
                 known.accepted.replace(Some((caller.clone(), mechanism, began)));
                 Ok(caller)
             }
-            Err(HttpRefusal { status: 401, .. }) => {
+            Err(Refusal { status: 401, .. }) => {
                 let why = match credentials.user {
                     Some(_) => "the login is refused: check the user's name and password",
                     None => "the token is refused: check its issuer, audience and expiry",
                 };
                 self.audit(&credentials, mechanism, from, Some(why));
                 known.accepted.replace(None);
-                Err(HttpRefusal::new(401, why))
+                Err(Refusal::new(401, why))
             }
             Err(refusal) => Err(refusal),
         }
@@ -292,12 +288,12 @@ impl<C: LoginState> Logins<C> {
         &self,
         credentials: &Credentials,
         from: IpAddr,
-    ) -> Result<(Mechanism, Result<Rc<C>, HttpRefusal>), HttpRefusal> {
+    ) -> Result<(Mechanism, Result<Rc<C>, Refusal>), Refusal> {
         let new_places = || Rc::new(Semaphore::new(PORT_ADDRESS_CHECKS_MAX));
         let places = self.checks.borrow_mut().entry(from).or_insert_with(new_places).clone();
         let why = "too many logins from this address wait for their checks: try again";
         let place = timeout(PORT_CHECK_WAIT, places.acquire()).await;
-        let _place = place.map_err(|_| HttpRefusal::new(429, why))?;
+        let _place = place.map_err(|_| Refusal::new(429, why))?;
         let mut last = None;
         for mechanism in credentials.mechanisms(&self.node.entrance.listener.mechanisms) {
             let user = credentials.user.as_deref().unwrap_or_default();
@@ -312,11 +308,9 @@ impl<C: LoginState> Logins<C> {
         }
         last.ok_or_else(|| match credentials.user {
             Some(_) => {
-                HttpRefusal::new(401, "this cluster takes no passwords: send Bearer with a token")
+                Refusal::new(401, "this cluster takes no passwords: send Bearer with a token")
             }
-            None => {
-                HttpRefusal::new(401, "this cluster takes no tokens: send a user and a password")
-            }
+            None => Refusal::new(401, "this cluster takes no tokens: send a user and a password"),
         })
     }
 

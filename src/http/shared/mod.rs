@@ -27,7 +27,7 @@ use std::rc::Rc;
 use crate::shared::entrance::Entrance;
 use brokers::LocalNode;
 use hutong_node::config::RestConfig;
-use hutong_node::http::{HttpRefusal, Request, Response};
+use hutong_node::http::{Refusal, Request, Response};
 use hutong_protocol::model::ids::ListenerId;
 use hutong_tls::server::{Handshake, ShardTls};
 pub(crate) use logins::LoginState;
@@ -63,7 +63,7 @@ impl<C: LoginState> Port<C> {
     pub async fn answer(
         &self,
         request: &Request,
-        route: impl Future<Output = Result<Response, HttpRefusal>>,
+        route: impl Future<Output = Result<Response, Refusal>>,
     ) -> Response {
         let origin = match browsers::listed_origin(&self.config, request) {
             Ok(origin) => origin,

@@ -2,18 +2,18 @@
 
 use serde_json::{Value, json};
 
-use hutong_node::http::{HttpRefusal, Response};
+use hutong_node::http::{Refusal, Response};
 
 /// The usual content type.
 pub const JSON: &str = "application/json";
 
 /// The response to a request that is refused as a whole.
-pub fn refused(refusal: &HttpRefusal) -> Response {
+pub fn refused(refusal: &Refusal) -> Response {
     refused_with(refusal, json!({}))
 }
 
 /// Like [`refused`], with further fields.
-pub fn refused_with(refusal: &HttpRefusal, mut fields: Value) -> Response {
+pub fn refused_with(refusal: &Refusal, mut fields: Value) -> Response {
     fields["error_code"] = refusal.status.into();
     fields["message"] = refusal.why.as_str().into();
     response(refusal.status, JSON, fields.to_string().into_bytes())

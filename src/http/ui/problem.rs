@@ -2,7 +2,7 @@
 
 use hutong_client::connection::{ClientError, code_of, is_denial, without_code};
 use hutong_client::records::retry::is_final;
-use hutong_client::registry::RegistryFailure;
+use hutong_client::registry::Failure;
 use hutong_node::http::Response;
 
 /// The result of everything that answers a browser.
@@ -40,8 +40,8 @@ impl From<ClientError> for Problem {
     }
 }
 
-impl From<RegistryFailure> for Problem {
-    fn from(failure: RegistryFailure) -> Problem {
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Problem {
         let why = failure.to_string();
         match failure {
             _ if failure.is_not_found() => Problem::Missing(why),

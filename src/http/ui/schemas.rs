@@ -13,7 +13,7 @@ use hutong_client::registry::{Cache, Decoded, Http, Registry, RegistrySource, Su
 use hutong_node::config::SchemaRegistry;
 use hutong_node::metrics::NodeFacts;
 use hutong_node::registry::Ownership;
-use hutong_schema::wire::RecordPart;
+use hutong_schema::wire::Part;
 
 /// The status and the body of a registry's answer, or why there is none.
 type RegistryResponse = std::result::Result<(u16, Vec<u8>), String>;
@@ -139,7 +139,7 @@ pub struct Decoder<'a> {
 
 impl Decoder<'_> {
     /// Returns `None` for a field that names no schema.
-    pub fn decode(&self, part: RecordPart, record: &Record<'_>) -> Option<Decoded> {
+    pub fn decode(&self, part: Part, record: &Record<'_>) -> Option<Decoded> {
         named_in(record, part).filter(|_| self.schemas.exists())?;
         let mut contexts = self.subjects.iter().map(|of_topic| of_topic.context(part));
         // Among topics of several contexts, an id could mean several schemas.

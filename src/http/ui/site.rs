@@ -24,7 +24,7 @@ use super::sessions::{Sessions, VisitorIdentity};
 use crate::shared::entrance::Entrance;
 use hutong_client::login::{Login, random};
 use hutong_node::config::WebUiConfig;
-use hutong_node::http::{Call, HttpRefusal, Jobs, Priority, Request, Response, Site, hosts};
+use hutong_node::http::{Call, Jobs, Priority, Refusal, Request, Response, Site, hosts};
 use hutong_node::metrics::MetricsSource;
 use hutong_node::metrics::node_stats::StatsCollector;
 use hutong_protocol::limits::{HTTP_JOBS_MAX, HTTP_REQUEST_BYTES_MAX};
@@ -118,7 +118,7 @@ impl WebUi {
         let _place = self.large_changes.acquire().await;
         match call.body(WEB_UI_CHANGE_BYTES_MAX).await {
             Ok(body) => request.body = body,
-            Err(HttpRefusal { status: 413, .. }) => {
+            Err(Refusal { status: 413, .. }) => {
                 let why = format!(
                     "the form is larger than {WEB_UI_CHANGE_BYTES_MAX} bytes, which no topic \
                      takes: shorten it"

@@ -10,9 +10,9 @@ use std::{fs, io};
 
 use anyhow::{Context, Result};
 
-use super::live_source::{CopyPace, PIECE_BYTES};
+use super::live_source::{PIECE_BYTES, Pace};
 use super::source::{self, OpenFile};
-use super::target::TargetDirectory;
+use super::target::Target;
 use crate::data_dir::{names_in, unless_gone};
 use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::format::checksum;
@@ -32,7 +32,7 @@ struct Sum {
 impl Checksums {
     /// Writes the file of checksums for a complete backup. A file that is a hard link into the
     /// `earlier` backup isn't read, since that backup's list has its checksum.
-    pub fn write(target: &TargetDirectory, earlier: Option<(&Path, &Checksums)>) -> Result<()> {
+    pub fn write(target: &Target, earlier: Option<(&Path, &Checksums)>) -> Result<()> {
         let dir = target.path();
         let mut names = Vec::new();
         for name in names_in(dir)?.into_iter().filter(|name| name != "lost+found") {
@@ -50,7 +50,7 @@ impl Checksums {
             let shared = earlier.filter(|(other, _)| inode(other) == inode(dir));
             let Sum { crc, bytes } = match shared.and_then(|(_, sums)| sums.0.get(&name)) {
                 Some(sum) => *sum,
-                None => sum_of(&dir.join(&name), &mut CopyPace::new(None, &mut |_| ()))
+                None => sum_of(&dir.join(&name), &mut Pace::new(None, &mut |_| ()))
                     .with_context(|| format!("can't read {name} in {}", dir.display()))?,
             };
             text += &format!("{crc:08x} {bytes} {name}\n");
@@ -84,12 +84,7 @@ impl Checksums {
 
     /// Verifies the backup's files that are directly in `folder`, or at the top of the backup if
     /// `folder` is empty. Returns what is wrong with each damaged file.
-    pub fn check(
-        &self,
-        dir: &Path,
-        folder: &str,
-        pace: &mut CopyPace<'_>,
-    ) -> BTreeMap<String, String> {
+    pub fn check(&self, dir: &Path, folder: &str, pace: &mut Pace<'_>) -> BTreeMap<String, String> {
         let is_within = |name: &str| name.rsplit_once('/').map_or("", |(above, _)| above) == folder;
         let faults = self.0.iter().filter(|(name, _)| is_within(name)).filter_map(|(name, sum)| {
             let path = dir.join(name);
@@ -113,7 +108,7 @@ fn last_line(before: &[u8]) -> String {
 
 /// Computes a file's length and checksum. The checksum is taken over the checksums of the file's
 /// pieces. The reads use direct I/O, so they see the disk and not the page cache.
-fn sum_of(path: &Path, pace: &mut CopyPace<'_>) -> io::Result<Sum> {
+fn sum_of(path: &Path, pace: &mut Pace<'_>) -> io::Result<Sum> {
     let file = source::open(path)?;
     let bytes = file.metadata()?.len();
     let mut piece = AlignedMemory::zeroed(PIECE_BYTES);

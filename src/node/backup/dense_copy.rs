@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use super::dense_file::{Original, copy_file, directory_with_dead_extents};
-use super::live_source::CopyPace;
+use super::live_source::Pace;
 use super::source::{self, NodeFiles, OpenFile, without_time};
 use super::target::CopyRoom;
 use crate::data_dir::{dense_path, remove_if_there, unless_gone};
@@ -73,7 +73,7 @@ impl DenseCopy {
     ///
     /// # Errors
     /// If a file can't be read or written.
-    pub(crate) fn catch_up(&mut self, pace: &mut CopyPace<'_>) -> Result<u64> {
+    pub(crate) fn catch_up(&mut self, pace: &mut Pace<'_>) -> Result<u64> {
         self.wanted = self.list()?;
         self.recognise_erased();
         self.remove_unwanted()?;
@@ -121,7 +121,7 @@ impl DenseCopy {
 
     /// Copies the files that `hold` has opened, and removes the copies of files that the node has
     /// replaced.
-    pub fn finish(&mut self, pace: &mut CopyPace<'_>) -> Result<()> {
+    pub fn finish(&mut self, pace: &mut Pace<'_>) -> Result<()> {
         self.remove_unwanted()?;
         for (id, file) in std::mem::take(&mut self.held) {
             self.copy(id, &*file, pace)?;
@@ -198,7 +198,7 @@ impl DenseCopy {
         format!("can't read dense file {id} of Raft group {} of {}", self.group, self.from)
     }
 
-    fn copy(&mut self, id: DenseId, file: &dyn OpenFile, pace: &mut CopyPace<'_>) -> Result<u64> {
+    fn copy(&mut self, id: DenseId, file: &dyn OpenFile, pace: &mut Pace<'_>) -> Result<u64> {
         let identity @ [_, bytes, _] = file.identity().with_context(|| self.unreadable(id))?;
         // A file of this name may be a hard link into an earlier backup, and must not be
         // overwritten.

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 
 use anyhow::{Context, Result};
 
-use super::live_source::{CopyPace, PIECE_BYTES, read_paced};
+use super::live_source::{PIECE_BYTES, Pace, read_paced};
 use super::source::{NodeFiles, OpenFile};
 use super::target::CopyRoom;
 use crate::data_dir::dense_path;
@@ -38,7 +38,7 @@ impl Original<'_> {
         at: u64,
         into: &mut [u8],
         piece: &mut AlignedMemory,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<()> {
         let read = |at, into: &mut [u8]| read_paced(self.file, at, into, piece, pace);
         read_around_bad_sectors(at, into, read, is_bad_sector)
@@ -48,7 +48,7 @@ impl Original<'_> {
 
     /// Reads the file's directory, the list of its blocks. Returns `None` if that is damaged. Such
     /// a file is left out, and the final check of the backup tells whether its records are missing.
-    pub fn directory(&self, pace: &mut CopyPace<'_>) -> Result<Option<Directory>> {
+    pub fn directory(&self, pace: &mut Pace<'_>) -> Result<Option<Directory>> {
         let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
         let mut cut_off = None;
         let mut read = |at, into: &mut [u8]| {
@@ -75,7 +75,7 @@ impl Original<'_> {
 pub(crate) fn copy_file(
     original: &Original<'_>,
     room: &CopyRoom,
-    pace: &mut CopyPace<'_>,
+    pace: &mut Pace<'_>,
 ) -> Result<Vec<(PartitionKey, Block)>> {
     let Original { group, id, bytes, .. } = *original;
     let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
@@ -120,7 +120,7 @@ pub(crate) fn copy_file(
     // A block whose batches are scattered over the file can only be verified once the whole file is
     // copied. The copy is read for that, to spare the node's disk.
     let mut no_progress = |_| ();
-    let mut unpaced = CopyPace::new(None, &mut no_progress);
+    let mut unpaced = Pace::new(None, &mut no_progress);
     let mut read = |at, into: &mut [u8]| {
         read_paced(&copy, at, into, &mut piece, &mut unpaced).map_err(|error| error.to_string())
     };
@@ -142,7 +142,7 @@ pub(super) fn directory_with_dead_extents(
 ) -> Option<Directory> {
     let mut piece = AlignedMemory::zeroed(PIECE_BYTES);
     let mut no_progress = |_| ();
-    let mut unpaced = CopyPace::new(None, &mut no_progress);
+    let mut unpaced = Pace::new(None, &mut no_progress);
     let [_, bytes, _] = file.identity().ok()?;
     let directory = Directory::read(group, id, bytes, &mut |at, into| {
         read_paced(file, at, into, &mut piece, &mut unpaced).map_err(|error| error.to_string())

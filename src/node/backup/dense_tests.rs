@@ -6,9 +6,9 @@ use std::{fs, io};
 
 use super::dense_copy::DenseCopy;
 use super::dense_file::{Original, copy_file};
-use super::live_source::CopyPace;
+use super::live_source::Pace;
 use super::source::OpenFile;
-use super::target::TargetDirectory;
+use super::target::Target;
 use crate::data_dir::{dense_path, group_dir};
 use hutong_core::dense::dead_extents::DeadExtents;
 use hutong_core::dense::{Block, Class, Directory};
@@ -25,7 +25,7 @@ const KEY: PartitionKey = PartitionKey(7);
 /// The directories of a node and of its copy.
 struct Dirs {
     top: TempDir,
-    target: TargetDirectory,
+    target: Target,
 }
 
 impl Dirs {
@@ -33,7 +33,7 @@ impl Dirs {
         let top = TempDir::default();
         let from = top.join("data");
         fs::create_dir_all(group_dir(&from, GROUP)).unwrap();
-        let target = TargetDirectory::make(&from, 4096, &top.join("copy")).unwrap();
+        let target = Target::make(&from, 4096, &top.join("copy")).unwrap();
         let copy =
             DenseCopy::new(super::source::Directory::of(&from, NodeId(0)), GROUP, target.room());
         (Dirs { top, target }, copy)
@@ -76,7 +76,7 @@ impl Dirs {
 }
 
 fn catch_up(copy: &mut DenseCopy) -> usize {
-    copy.catch_up(&mut CopyPace::new(None, &mut |_| ())).unwrap() as usize
+    copy.catch_up(&mut Pace::new(None, &mut |_| ())).unwrap() as usize
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn the_copy_has_the_files_of_the_moment_at_which_they_were_held() {
     assert!(copy.hold().unwrap());
     dirs.settle(4, &[400]);
     [1, 3].into_iter().for_each(|file| dirs.remove(file));
-    copy.finish(&mut CopyPace::new(None, &mut |_| ())).unwrap();
+    copy.finish(&mut Pace::new(None, &mut |_| ())).unwrap();
     assert!(dirs.copied() == [first, merged]);
 }
 
@@ -101,7 +101,7 @@ fn a_file_may_go_before_its_turn_and_a_number_may_come_again() {
     let (dirs, mut copy) = Dirs::new();
     let (first, _) = dirs.settle(1, &[9000]);
     dirs.settle(2, &[100]);
-    copy.catch_up(&mut CopyPace::new(None, &mut |_| drop(fs::remove_file(dirs.path(2))))).unwrap();
+    copy.catch_up(&mut Pace::new(None, &mut |_| drop(fs::remove_file(dirs.path(2))))).unwrap();
     assert!(dirs.copied() == [first]);
     dirs.remove(1);
     let (other, _) = dirs.settle(1, &[100]);
@@ -191,6 +191,6 @@ fn a_bad_sector_spoils_just_its_block() {
     let file = &WithBadSector(fs::File::open(dirs.path(1)).unwrap(), 30_000);
     let original =
         Original { group: GROUP, id: DenseId(1), from, file, bytes: content.len() as u64 };
-    let rotten = copy_file(&original, &dirs.target.room(), &mut CopyPace::new(None, &mut |_| ()));
+    let rotten = copy_file(&original, &dirs.target.room(), &mut Pace::new(None, &mut |_| ()));
     assert_eq!(rotten.unwrap(), [directory.blocks[1]]);
 }

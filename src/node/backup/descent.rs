@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 
-use super::stored::StoredBackup;
+use super::stored::Backup;
 use super::verify::name_of;
 use crate::bucket::claims::{Claim, ClaimsIn, StoredFile, halt};
-use hutong_bucket::{Bucket, BucketFailure};
+use hutong_bucket::{Bucket, Failure};
 use hutong_core::journal::format::{ENTRY_HEADER_BYTES, EntryHead, SEGMENT_HEADER_BYTES};
 use hutong_core::packs::adoption::{Backups, KeptRecords};
 use hutong_core::packs::claim_names::ClaimName;
@@ -76,7 +76,7 @@ impl Journals {
         };
         let first = within - part.at;
         match bucket.get(&part.name, Some(first..first + ENTRY_HEADER_BYTES as u64)) {
-            Err(BucketFailure::Missing(_)) => Ok(None),
+            Err(Failure::Missing(_)) => Ok(None),
             read => Ok(EntryHead::read(&read?, Position(at))),
         }
     }
@@ -88,8 +88,7 @@ impl BackupsIn<'_> {
     }
 
     fn kept_records(&self, backup: &ClaimName) -> Result<Vec<KeptRecords>> {
-        let stored =
-            StoredBackup::open_in(self.claims.0.clone(), backup.clone(), &std::env::temp_dir())?;
+        let stored = Backup::open_in(self.claims.0.clone(), backup.clone(), &std::env::temp_dir())?;
         let catalog = stored.checkpoint(CATALOG_GROUP)?.catalog.context("it has no catalog")?;
         let mut all = Vec::new();
         for group in stored.groups()? {

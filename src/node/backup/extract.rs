@@ -10,8 +10,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use super::restore::{Expired, RestoreOrder};
-use super::stored::{BackupKind, StoredBackup};
+use super::restore::{Expired, Order};
+use super::stored::{Backup, Kind};
 use super::topics::StoredTopic;
 use crate::config::ByteSize;
 use crate::data_dir::{group_dir, names_in, random};
@@ -79,7 +79,7 @@ pub(super) fn without_records(whole: Checkpoint) -> Checkpoint {
     empty
 }
 
-impl StoredBackup {
+impl Backup {
     /// Writes an extract to the new directory `to`. `progress` is called with the number of bytes
     /// that were read so far.
     ///
@@ -93,11 +93,10 @@ impl StoredBackup {
     ) -> Result<Extracted> {
         self.check_room(only, to.parent().unwrap_or(to))?;
         let node = match &self.kind {
-            BackupKind::Node(facts) => NodeId(facts.node_id),
-            BackupKind::Cluster(_) => NodeId(0),
+            Kind::Node(facts) => NodeId(facts.node_id),
+            Kind::Cluster(_) => NodeId(0),
         };
-        let order =
-            RestoreOrder { to, node, nodes: &[node], holds_retention: true, only: Some(only) };
+        let order = Order { to, node, nodes: &[node], holds_retention: true, only: Some(only) };
         let expired = self.restore(&order, progress)?.expired;
         Ok(Extracted { node, groups: self.catalog()?.layout().formed_groups, expired })
     }

@@ -7,14 +7,14 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 
-use super::live_source::CopyPace;
+use super::live_source::Pace;
 use super::parts::sha256;
 use super::scratch::Scratch;
-use super::target::TargetDirectory;
+use super::target::Target;
 use crate::bucket::claims::{self, Claim, FilePart};
-use hutong_bucket::{Bucket, BucketFailure};
+use hutong_bucket::{Bucket, Failure};
 use hutong_core::dense::Directory;
-use hutong_core::packs::ObjectName;
+use hutong_core::packs::Name;
 use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::packs::record::decode_index;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
@@ -25,12 +25,12 @@ pub struct InBucket {
     pub bucket: Bucket,
     pub name: ClaimName,
     pub(super) claim: Claim,
-    pub(super) scratch: TargetDirectory,
+    pub(super) scratch: Target,
     _folder: Scratch,
 }
 
 /// Downloads a pack or an index, and verifies all its checksums.
-pub(crate) fn read_pack(bucket: &Bucket, name: ObjectName) -> Result<Bytes> {
+pub(crate) fn read_pack(bucket: &Bucket, name: Name) -> Result<Bytes> {
     let object = bucket.get(&name.to_string(), None)?;
     let mut read = |at: u64, into: &mut [u8]| {
         into.copy_from_slice(
@@ -60,7 +60,7 @@ pub(super) fn read_part(bucket: &Bucket, part: &FilePart) -> Result<Bytes> {
 /// Whether an error of `read_pack` or `read_part` means that the object is damaged or missing.
 /// Other errors mean that the bucket can't be used.
 pub(crate) fn is_damage(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), None | Some(BucketFailure::Missing(_)))
+    matches!(error.downcast_ref(), None | Some(Failure::Missing(_)))
 }
 
 /// Splits the path `group-N/NAME` of a backup's file. Returns `None` for any other path, so that a
@@ -80,12 +80,12 @@ impl InBucket {
             claim: Claim::read(&bucket, &name)?,
             bucket,
             name,
-            scratch: TargetDirectory::at(&folder.files())?,
+            scratch: Target::at(&folder.files())?,
             _folder: folder,
         })
     }
 
-    fn read_part(&self, part: &FilePart, pace: &mut CopyPace<'_>) -> Result<Bytes> {
+    fn read_part(&self, part: &FilePart, pace: &mut Pace<'_>) -> Result<Bytes> {
         pace.count(part.bytes);
         read_part(&self.bucket, part).map_err(|error| match is_damage(&error) {
             true => anyhow::anyhow!("{error}: restore another backup, or make a new one"),
@@ -94,12 +94,12 @@ impl InBucket {
     }
 
     /// The packs and indexes that the backup needs, and that are missing from the bucket.
-    pub fn missing_packs(&self) -> Result<Vec<ObjectName>> {
+    pub fn missing_packs(&self) -> Result<Vec<Name>> {
         Ok(self.claim.missing_packs(&claims::objects(&self.bucket)?).collect())
     }
 
     /// Downloads and verifies all parts, packs and indexes of the backup.
-    pub(super) fn verify(&self, pace: &mut CopyPace<'_>) -> Result<()> {
+    pub(super) fn verify(&self, pace: &mut Pace<'_>) -> Result<()> {
         self.claim.parts().try_for_each(|part| self.read_part(part, pace).map(drop))?;
         self.claim.packs().try_for_each(|name| {
             read_pack(&self.bucket, name).map(|pack| pace.count(pack.len() as u64))
@@ -109,9 +109,9 @@ impl InBucket {
     /// Downloads the files that `is_wanted` chooses by their group and their name.
     pub(super) fn download(
         &self,
-        to: &TargetDirectory,
+        to: &Target,
         is_wanted: impl Fn(RaftGroupId, &str) -> bool,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<()> {
         for (path, stored) in &self.claim.files {
             let (group, name) = group_and_name(path)
@@ -133,8 +133,8 @@ impl InBucket {
     pub(super) fn fetch_group(
         &self,
         group: RaftGroupId,
-        to: &TargetDirectory,
-        pace: &mut CopyPace<'_>,
+        to: &Target,
+        pace: &mut Pace<'_>,
     ) -> Result<()> {
         // The journals of the previous groups are restored already, so their space can be freed.
         let old = self.claim.files.keys().filter(|path| path.contains("/segment-"));

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 
-use super::live_source::{CopyPace, Frontier, LiveSource};
+use super::live_source::{Frontier, LiveSource, Pace};
 use super::segment_writer::SegmentWriter;
 use super::source::NodeFiles;
-use super::target::{CopyRoom, Final, TargetDirectory};
+use super::target::{CopyRoom, Final, Target};
 use hutong_core::journal::cluster_tag::ClusterTag;
 use hutong_core::journal::format::SEGMENT_HEADER_BYTES;
 use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
@@ -106,7 +106,7 @@ impl JournalCopy {
         cluster: ClusterTag,
         segment_bytes: u64,
         group: RaftGroupId,
-        target: &TargetDirectory,
+        target: &Target,
     ) -> Result<JournalCopy> {
         target.group(group)?;
         let room = target.room();
@@ -179,7 +179,7 @@ impl JournalCopy {
     /// # Errors
     /// If an entry is damaged or doesn't come, the node is faster than the copy, or the
     /// target can't be written to.
-    pub fn go_on(&mut self, until: Option<LogIndex>, pace: &mut CopyPace<'_>) -> Result<bool> {
+    pub fn go_on(&mut self, until: Option<LogIndex>, pace: &mut Pace<'_>) -> Result<bool> {
         let mut has_begun_anew = false;
         let mut after_gap = false;
         let mut since = Instant::now();
@@ -315,7 +315,7 @@ impl JournalCopy {
         segments: &[SegmentId],
         until: Option<LogIndex>,
         vote: &VoteFile,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<Walked> {
         let frontier = Frontier::default();
         frontier.end.set(self.end.0);

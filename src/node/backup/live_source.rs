@@ -51,7 +51,7 @@ struct CatchUp {
 }
 
 /// Limits the speed and the time of a copy, and reports its progress.
-pub struct CopyPace<'a> {
+pub struct Pace<'a> {
     per_second: Option<u64>,
     began: Instant,
     read: u64,
@@ -65,10 +65,10 @@ pub struct CopyPace<'a> {
     progress: &'a mut dyn FnMut(u64),
 }
 
-impl<'a> CopyPace<'a> {
+impl<'a> Pace<'a> {
     /// Starts to pace a copy at `per_second` bytes a second, or without a limit if that is `None`.
-    pub fn new(per_second: Option<u64>, progress: &'a mut dyn FnMut(u64)) -> CopyPace<'a> {
-        CopyPace {
+    pub fn new(per_second: Option<u64>, progress: &'a mut dyn FnMut(u64)) -> Pace<'a> {
+        Pace {
             per_second,
             began: Instant::now(),
             read: 0,
@@ -135,7 +135,7 @@ pub(crate) struct LiveSource<'a, 'b> {
     open: Option<(SegmentId, Box<dyn OpenFile>)>,
     /// The buffer for reads. Direct I/O needs memory that is aligned to disk blocks.
     piece: AlignedMemory,
-    pace: &'a mut CopyPace<'b>,
+    pace: &'a mut Pace<'b>,
     segment_bytes: u64,
     frontier: &'a Frontier,
 }
@@ -145,7 +145,7 @@ impl<'a, 'b> LiveSource<'a, 'b> {
     pub fn new(
         from: &'a dyn NodeFiles,
         segment_bytes: u64,
-        pace: &'a mut CopyPace<'b>,
+        pace: &'a mut Pace<'b>,
         frontier: &'a Frontier,
     ) -> LiveSource<'a, 'b> {
         let piece = AlignedMemory::zeroed(PIECE_BYTES);
@@ -186,7 +186,7 @@ pub(crate) fn read_paced(
     mut at: u64,
     into: &mut [u8],
     piece: &mut AlignedMemory,
-    pace: &mut CopyPace<'_>,
+    pace: &mut Pace<'_>,
 ) -> io::Result<()> {
     for part in into.chunks_mut(PIECE_BYTES) {
         pace.wait(part.len())?;

@@ -75,11 +75,11 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::release::FeatureLevel;
 use journal_copy::JournalCopy;
-use live_source::CopyPace;
 pub use live_source::Limits;
+use live_source::Pace;
 use lost_folders::LostVote;
 use source::Directory;
-use target::TargetDirectory;
+use target::Target;
 
 /// How many times a backup copies the dense files that have appeared meanwhile, before the journals
 /// are copied.
@@ -100,7 +100,7 @@ pub struct Backup {
     facts: DirFacts,
     formed: Vec<NodeId>,
     is_alone: bool,
-    target: TargetDirectory,
+    target: Target,
 }
 
 /// The progress of copying one Raft group's journal and dense files.
@@ -139,7 +139,7 @@ impl Backup {
         let facts = read_facts(&from)?
             .ok_or_else(|| anyhow!("{shown} is no data directory: it has no hutong.json"))?;
         let is_alone = facts.is_alone(known_nodes::read(&from)?.as_deref());
-        let target = TargetDirectory::make(&from, facts.segment_bytes, to)?;
+        let target = Target::make(&from, facts.segment_bytes, to)?;
         Ok(Backup { from, formed: facts.formed(), facts, is_alone, target })
     }
 
@@ -166,7 +166,7 @@ impl Backup {
         committed: &mut dyn FnMut() -> Result<Committed>,
         progress: &mut dyn FnMut(u64),
     ) -> Result<BackupResult> {
-        let mut pace = CopyPace::new(limits.per_second, progress);
+        let mut pace = Pace::new(limits.per_second, progress);
         let mut copies = Vec::new();
         let node = NodeId(self.facts.node_id);
         let segment_bytes = self.facts.segment_bytes;
@@ -220,7 +220,7 @@ impl Backup {
         &self,
         copies: &mut Vec<GroupCopy>,
         committed: &mut dyn FnMut() -> Result<Committed>,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<()> {
         // The cluster is asked first, so that a failure to reach it shows before hours of copying.
         let mut until = committed()?;
@@ -250,7 +250,7 @@ impl Backup {
         copies: &mut Vec<GroupCopy>,
         until: &mut Committed,
         committed: &mut dyn FnMut() -> Result<Committed>,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<()> {
         let groups = copies.iter().map(|copy| copy.journal.group());
         let unled = Vec::from_iter(groups.filter(|group| self.last(*group, until).is_err()));
@@ -275,7 +275,7 @@ impl Backup {
         &self,
         copies: &mut Vec<GroupCopy>,
         committed: &mut dyn FnMut() -> Result<Committed>,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<KeptProgress> {
         // The loop ends, since the copy of a journal fails after a limited number of restarts.
         loop {
@@ -359,7 +359,7 @@ impl Backup {
         copy: &mut GroupCopy,
         until: &mut Committed,
         committed: &mut dyn FnMut() -> Result<Committed>,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<()> {
         let group = copy.journal.group();
         let mut must_ask = false;

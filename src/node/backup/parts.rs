@@ -15,7 +15,7 @@ use anyhow::{Context, Result};
 use aws_lc_rs::digest::{SHA256, digest};
 
 use super::dense_file::{Original, copy_file};
-use super::live_source::{CopyPace, PIECE_BYTES, read_paced};
+use super::live_source::{PIECE_BYTES, Pace, read_paced};
 use super::source::{self, OpenFile};
 use super::target::CopyRoom;
 use crate::bucket::claims::{FilePart, StoredFile};
@@ -129,7 +129,7 @@ impl<'a> Uploader<'a> {
         dir: &Path,
         name: &str,
         used: u64,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<&mut StoredFile> {
         let unreadable = || format!("can't read {name} in {}", dir.display());
         let file = source::open(&dir.join(name)).with_context(unreadable)?;
@@ -190,7 +190,7 @@ impl<'a> Uploader<'a> {
         origin: String,
         needed: &Needed,
         room: &CopyRoom,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<Vec<(PartitionKey, Block)>> {
         let Original { group, id, bytes, .. } = *original;
         let path = dense_path(room.path(), group, id);
@@ -251,7 +251,7 @@ fn copy_blocks(
     directory: &Directory,
     blocks: &[(PartitionKey, Block)],
     room: &CopyRoom,
-    pace: &mut CopyPace<'_>,
+    pace: &mut Pace<'_>,
 ) -> std::io::Result<bool> {
     room.check(bytes_of(blocks.iter().map(|(_, block)| block)))?;
     let mut copy = File::create(dense_path(room.path(), group, id))?;

@@ -14,10 +14,10 @@ use anyhow::{Context, Result, ensure};
 use super::dense_copy::DenseCopy;
 use super::extract::{Extract, without_records};
 use super::journal_copy::JournalCopy;
-use super::live_source::CopyPace;
+use super::live_source::Pace;
 use super::source::Directory;
-use super::stored::{BackupKind, StoredBackup, damaged};
-use super::target::TargetDirectory;
+use super::stored::{Backup, Kind, damaged};
+use super::target::Target;
 use super::{now_ms, whole};
 use crate::config::SHARDS_DEFAULT_MAX;
 use crate::data_dir::{DirFacts, NEW_COPY, ages, group_dir, group_files, mark, vote_copies};
@@ -40,7 +40,7 @@ use hutong_protocol::model::release::FeatureLevel;
 pub(super) const HOLDING: u64 = 1;
 
 /// The parameters of `hutong cluster restore`, which makes the data directory of one node.
-pub struct RestoreOrder<'a> {
+pub struct Order<'a> {
     pub to: &'a Path,
     pub node: NodeId,
     /// All nodes of the new cluster, in ascending order.
@@ -65,17 +65,13 @@ pub struct Restored {
     pub holds_retention: bool,
 }
 
-impl StoredBackup {
+impl Backup {
     /// Writes a node's data directory from the backup. `progress` is called with the number of
     /// bytes that were read so far. If the restore fails, the directory is emptied again.
     ///
     /// # Errors
     /// If the backup is damaged, or the directory can't take the files.
-    pub fn restore(
-        &self,
-        order: &RestoreOrder<'_>,
-        progress: &mut dyn FnMut(u64),
-    ) -> Result<Restored> {
+    pub fn restore(&self, order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Restored> {
         let all = self.groups()?;
         let first = self.first_checkpoint(order)?;
         let catalog = first.catalog.as_ref().context("the backup has no catalog")?;
@@ -84,8 +80,8 @@ impl StoredBackup {
         let is_own = |group: &RaftGroupId| layout.holders(*group).contains(&order.node);
         let own = Vec::from_iter(all.iter().copied().filter(is_own));
         let is_read = |group: &RaftGroupId| order.only.is_none_or(|only| only.reads(*group));
-        let mut target = TargetDirectory::at(order.to)?;
-        let mut pace = CopyPace::new(None, progress);
+        let mut target = Target::at(order.to)?;
+        let mut pace = Pace::new(None, progress);
         if self.in_bucket.is_none() {
             self.verify_groups(&Vec::from_iter(own.iter().copied().filter(is_read)), &mut pace)?;
         }
@@ -123,14 +119,12 @@ impl StoredBackup {
     }
 
     /// The checkpoint of group 0, with the catalog of the new cluster.
-    fn first_checkpoint(&self, order: &RestoreOrder<'_>) -> Result<Checkpoint> {
+    fn first_checkpoint(&self, order: &Order<'_>) -> Result<Checkpoint> {
         let mut first = self.checkpoint(CATALOG_GROUP)?;
         let damaged = |why: String| damaged(&self.dir, &why);
         match &self.kind {
-            BackupKind::Cluster(_) => {
-                drop(restore_catalog(&mut first, order.nodes).map_err(damaged)?)
-            }
-            BackupKind::Node(DirFacts { node_id, .. }) => ensure!(
+            Kind::Cluster(_) => drop(restore_catalog(&mut first, order.nodes).map_err(damaged)?),
+            Kind::Node(DirFacts { node_id, .. }) => ensure!(
                 order.nodes == [NodeId(*node_id)],
                 "{} is a copy of node {node_id} alone: restore it with --node-id {node_id} and \
                  without --peers, and add other nodes when it runs",
@@ -155,8 +149,8 @@ impl StoredBackup {
         group: RaftGroupId,
         node: NodeId,
         first: &Checkpoint,
-        target: &TargetDirectory,
-        pace: &mut CopyPace<'_>,
+        target: &Target,
+        pace: &mut Pace<'_>,
     ) -> Result<Checkpoint> {
         if let Some(in_bucket) = &self.in_bucket {
             in_bucket.fetch_group(group, target, pace)?;
@@ -186,13 +180,8 @@ impl StoredBackup {
 
     /// Writes `hutong.json` and the other files that describe the data directory. They come last,
     /// since no node starts without them.
-    fn write_facts(
-        &self,
-        order: &RestoreOrder<'_>,
-        formation: &Formation,
-        target: &TargetDirectory,
-    ) -> Result<()> {
-        let BackupKind::Cluster(contents) = &self.kind else {
+    fn write_facts(&self, order: &Order<'_>, formation: &Formation, target: &Target) -> Result<()> {
+        let Kind::Cluster(contents) = &self.kind else {
             for name in ["nodes.json", NEW_COPY, "hutong.json"] {
                 copy_small(&self.dir, target.path(), name, target)?;
             }
@@ -209,7 +198,7 @@ impl StoredBackup {
     }
 }
 
-fn copy_small(from: &Path, to: &Path, name: &str, target: &TargetDirectory) -> Result<()> {
+fn copy_small(from: &Path, to: &Path, name: &str, target: &Target) -> Result<()> {
     let path = from.join(name);
     let bytes = fs::read(&path).with_context(|| format!("can't read {}", path.display()))?;
     target.write(to, name, &bytes)

@@ -9,7 +9,7 @@ use anyhow::{Error, Result, anyhow, bail, ensure};
 use super::checksums::{CHECKSUMS, Checksums, unreadable};
 use super::cluster::place::{self, CONTENTS, Contents};
 use super::in_bucket::InBucket;
-use super::live_source::CopyPace;
+use super::live_source::Pace;
 use super::target::Final;
 use crate::data_dir::{DirFacts, NEW_COPY, group_dir, known_nodes, read_facts};
 use hutong_core::journal::cluster_tag::ClusterTag;
@@ -29,9 +29,9 @@ const NAMED_MAX: usize = 10;
 pub(super) type Faults = BTreeMap<String, String>;
 
 /// A complete backup whose description could be read. Its other files may still be damaged.
-pub struct StoredBackup {
+pub struct Backup {
     pub dir: PathBuf,
-    pub kind: BackupKind,
+    pub kind: Kind,
     pub level: FeatureLevel,
     pub(super) segment_bytes: u64,
     pub(super) sums: Option<Checksums>,
@@ -41,21 +41,21 @@ pub struct StoredBackup {
 }
 
 /// Tells the backup of a whole cluster from the copy of a single node, and has its description.
-pub enum BackupKind {
+pub enum Kind {
     Cluster(Contents),
     Node(DirFacts),
 }
 
-impl StoredBackup {
+impl Backup {
     /// Opens the backup in a directory, or the newest one if the directory has several. Unless
     /// `by_checksums` is set, the backup's file of checksums is ignored.
     ///
     /// # Errors
     /// If there is no backup, or a file that describes it is damaged.
-    pub fn open(path: &Path, by_checksums: bool) -> Result<StoredBackup> {
+    pub fn open(path: &Path, by_checksums: bool) -> Result<Backup> {
         let dir = place::backups_in(path)?.pop().unwrap_or(path.to_path_buf());
         if !by_checksums {
-            return StoredBackup::with(&dir, None);
+            return Backup::with(&dir, None);
         }
         let lost = |why: &str| {
             anyhow!(
@@ -63,7 +63,7 @@ impl StoredBackup {
                 dir.display()
             )
         };
-        let stored = StoredBackup::with(&dir, Checksums::read(&dir).map_err(|why| lost(&why))?)?;
+        let stored = Backup::with(&dir, Checksums::read(&dir).map_err(|why| lost(&why))?)?;
         match stored.sums.is_some() || legacy::may_lack_checksums(stored.level) {
             true => Ok(stored),
             false => Err(lost("is missing")),
@@ -93,21 +93,17 @@ impl StoredBackup {
     ///
     /// # Errors
     /// If the backup can't be downloaded, or is damaged.
-    pub fn open_in(
-        bucket: hutong_bucket::Bucket,
-        name: ClaimName,
-        above: &Path,
-    ) -> Result<StoredBackup> {
+    pub fn open_in(bucket: hutong_bucket::Bucket, name: ClaimName, above: &Path) -> Result<Backup> {
         let found = InBucket::open(bucket, name, above)?;
         let scratch = &found.scratch;
         let dir = scratch.path().to_path_buf();
         found.download(
             scratch,
             |_, name| matches!(name, "checkpoint" | "vote"),
-            &mut CopyPace::new(None, &mut |_| ()),
+            &mut Pace::new(None, &mut |_| ()),
         )?;
         scratch.write(&dir, CONTENTS, &serde_json::to_vec(&found.claim.contents)?)?;
-        Ok(StoredBackup { in_bucket: Some(found), ..StoredBackup::with(&dir, None)? })
+        Ok(Backup { in_bucket: Some(found), ..Backup::with(&dir, None)? })
     }
 
     /// Whether some of the backup's records are in the packs of tiered storage.
@@ -125,26 +121,26 @@ impl StoredBackup {
 
     /// Opens the backup in a directory. If `sums` is given, the files at the top of the directory
     /// are verified against these checksums.
-    pub(super) fn with(dir: &Path, sums: Option<Checksums>) -> Result<StoredBackup> {
+    pub(super) fn with(dir: &Path, sums: Option<Checksums>) -> Result<Backup> {
         let faults =
-            sums.as_ref().map(|sums| sums.check(dir, "", &mut CopyPace::new(None, &mut |_| ())));
+            sums.as_ref().map(|sums| sums.check(dir, "", &mut Pace::new(None, &mut |_| ())));
         check_faults(dir, &faults.unwrap_or_default())?;
         let shown = dir.display();
         let kind = match read_facts(dir)? {
             Some(facts) if dir.join(NEW_COPY).exists() => {
                 known_nodes::read(dir)?.ok_or_else(|| damaged(dir, "nodes.json is missing"))?;
-                BackupKind::Node(facts)
+                Kind::Node(facts)
             }
             Some(_) => bail!(
                 "{shown} lacks the file '{NEW_COPY}', so a node has run on it: 'hutong journal \
                  verify' checks a data directory"
             ),
             None if dir.join(NEW_COPY).exists() => bail!(damaged(dir, "hutong.json is missing")),
-            None => BackupKind::Cluster(read_contents(dir)?),
+            None => Kind::Cluster(read_contents(dir)?),
         };
         let (level, segment_bytes) = match &kind {
-            BackupKind::Node(facts) => (facts.level(), facts.segment_bytes),
-            BackupKind::Cluster(contents) => (FeatureLevel(contents.level), contents.segment_bytes),
+            Kind::Node(facts) => (facts.level(), facts.segment_bytes),
+            Kind::Cluster(contents) => (FeatureLevel(contents.level), contents.segment_bytes),
         };
         ensure!(
             level <= FeatureLevel::NEWEST,
@@ -153,21 +149,14 @@ impl StoredBackup {
         let can_be = (SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX).contains(&segment_bytes)
             && segment_bytes.is_multiple_of(ENTRY_ALIGN_BYTES as u64);
         ensure!(can_be, damaged(dir, "its JSON file has a segment_bytes that can't be"));
-        Ok(StoredBackup {
-            dir: dir.to_path_buf(),
-            kind,
-            level,
-            segment_bytes,
-            sums,
-            in_bucket: None,
-        })
+        Ok(Backup { dir: dir.to_path_buf(), kind, level, segment_bytes, sums, in_bucket: None })
     }
 
     /// The tag by which the files of a restored node name their cluster.
     pub(super) fn cluster_tag(&self) -> ClusterTag {
         let cluster_id = match &self.kind {
-            BackupKind::Node(facts) => &facts.cluster_id,
-            BackupKind::Cluster(contents) => &contents.cluster_id,
+            Kind::Node(facts) => &facts.cluster_id,
+            Kind::Cluster(contents) => &contents.cluster_id,
         };
         ClusterTag::to_write(cluster_id, self.level)
     }
@@ -175,8 +164,8 @@ impl StoredBackup {
     /// The backup's description, if this is the backup of a whole cluster.
     pub(super) fn contents(&self) -> Option<&Contents> {
         match &self.kind {
-            BackupKind::Cluster(contents) => Some(contents),
-            BackupKind::Node(_) => None,
+            Kind::Cluster(contents) => Some(contents),
+            Kind::Node(_) => None,
         }
     }
 

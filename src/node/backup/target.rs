@@ -27,7 +27,7 @@ pub(super) struct Final(pub String);
 
 /// The directory into which a backup or a restore writes. Its contents are deleted when this value
 /// is dropped, unless the copy was completed.
-pub struct TargetDirectory {
+pub struct Target {
     path: PathBuf,
     /// Whether the directory was created for the copy.
     is_new: bool,
@@ -43,12 +43,12 @@ pub(crate) struct CopyRoom {
     kept: u64,
 }
 
-impl TargetDirectory {
+impl Target {
     /// Creates the directory `to` for a copy of the data directory `from`, or accepts an empty one.
     ///
     /// # Errors
     /// If the directory can't be made, or isn't fit for a copy.
-    pub fn make(from: &Path, segment_bytes: u64, to: &Path) -> Result<TargetDirectory> {
+    pub fn make(from: &Path, segment_bytes: u64, to: &Path) -> Result<Target> {
         let shown = to.display();
         let path = resolve(to)?;
         if path.starts_with(from) {
@@ -58,7 +58,7 @@ impl TargetDirectory {
                 from.display()
             );
         }
-        let mut target = TargetDirectory::at(to)?;
+        let mut target = Target::at(to)?;
         if is_same_disk(from, &path, segment_bytes) {
             target.room.kept = room_of_node(from, segment_bytes);
         }
@@ -70,7 +70,7 @@ impl TargetDirectory {
     ///
     /// # Errors
     /// If the directory can't be made, or isn't fit for a copy.
-    pub fn at(to: &Path) -> Result<TargetDirectory> {
+    pub fn at(to: &Path) -> Result<Target> {
         let shown = to.display();
         let path = resolve(to)?;
         let is_new = match fs::DirBuilder::new().mode(PRIVATE).create(&path) {
@@ -103,7 +103,7 @@ impl TargetDirectory {
             }
         }
         let room = CopyRoom { path: path.clone(), kept: 0 };
-        Ok(TargetDirectory { path, is_new, is_whole: false, room })
+        Ok(Target { path, is_new, is_whole: false, room })
     }
 
     /// Reserves the disk space that the node with this data directory needs for its next segments.
@@ -192,7 +192,7 @@ impl TargetDirectory {
     }
 }
 
-impl Drop for TargetDirectory {
+impl Drop for Target {
     fn drop(&mut self) {
         if self.is_whole {
             return;

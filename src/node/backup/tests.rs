@@ -9,9 +9,9 @@ use std::{fmt, io};
 
 use super::dense_tests::WithBadSector;
 use super::journal_copy::JournalCopy;
-use super::live_source::CopyPace;
+use super::live_source::Pace;
 use super::source::{self, Directory, NodeFiles, OpenFile};
-use super::target::TargetDirectory;
+use super::target::Target;
 use super::{Backup, BackupResult, Committed};
 use crate::data_dir::{DirFacts, group_dir, group_dirs, segment_path};
 use hutong_core::journal::cluster_tag::ClusterTag;
@@ -166,10 +166,10 @@ impl Running {
         }
     }
 
-    fn copy(&self) -> (TargetDirectory, JournalCopy) {
+    fn copy(&self) -> (Target, JournalCopy) {
         let from = self.top.join("data");
         let to = self.top.join("copy");
-        let target = TargetDirectory::make(&from, SEGMENT_BYTES, &to).unwrap();
+        let target = Target::make(&from, SEGMENT_BYTES, &to).unwrap();
         let copy = JournalCopy::new(
             Directory::of(&from, NODE),
             NODE,
@@ -234,7 +234,7 @@ fn facts() -> DirFacts {
 }
 
 fn go_on(copy: &mut JournalCopy, until: Option<u64>) -> bool {
-    copy.go_on(until.map(LogIndex), &mut CopyPace::new(None, &mut |_| ())).unwrap()
+    copy.go_on(until.map(LogIndex), &mut Pace::new(None, &mut |_| ())).unwrap()
 }
 
 #[test]
@@ -288,13 +288,12 @@ fn a_bad_sector_only_stops_a_copy_if_it_may_hide_an_entry() {
         node.journal.expect(Position(SEGMENT_BYTES + 4096), 4096);
         node.append(2);
         let data_dir = node.top.join("data");
-        let target =
-            TargetDirectory::make(&data_dir, SEGMENT_BYTES, &node.top.join("copy")).unwrap();
+        let target = Target::make(&data_dir, SEGMENT_BYTES, &node.top.join("copy")).unwrap();
         let from = Rc::new(BadSectorAt(data_dir, Position(block * 4096)));
         let mut copy =
             JournalCopy::new(from, NODE, ClusterTag::NONE, SEGMENT_BYTES, GROUP, &target).unwrap();
         copy.timeout = Duration::ZERO;
-        match copy.go_on(None, &mut CopyPace::new(None, &mut |_| ())) {
+        match copy.go_on(None, &mut Pace::new(None, &mut |_| ())) {
             Ok(_) => assert!(is_harmless && node.copied() == [0, 1], "block {block}"),
             Err(why) => assert!(!is_harmless && why.to_string().contains("damaged"), "{why}"),
         }
@@ -326,8 +325,7 @@ fn a_copy_that_the_node_keeps_overtaking_ends_and_says_so() {
         node.append(14);
         node.trim(node.last.end.0 - 4096);
     };
-    let why =
-        copy.go_on(None, &mut CopyPace::new(None, &mut with_each_read)).unwrap_err().to_string();
+    let why = copy.go_on(None, &mut Pace::new(None, &mut with_each_read)).unwrap_err().to_string();
     assert!(why.contains("lets go of its journal faster than it can be copied"), "{why}");
 }
 
@@ -376,7 +374,7 @@ fn a_damaged_entry_is_told_of_and_not_taken_for_the_end() {
     copy.timeout = Duration::from_millis(1);
     // Damages the third entry of the journal's second segment.
     node.overwrite(SEGMENT_BYTES + 3 * 4096 + 20, &[1]);
-    let why = copy.go_on(None, &mut CopyPace::new(None, &mut |_| ())).unwrap_err().to_string();
+    let why = copy.go_on(None, &mut Pace::new(None, &mut |_| ())).unwrap_err().to_string();
     assert!(why.contains("can't be copied: Raft group 3: damaged entry in segment 1"), "{why}");
 }
 
@@ -388,7 +386,7 @@ fn a_lost_last_entry_is_not_taken_for_the_end() {
     node.overwrite(5 * 4096, &[0; 4096]);
     // Only the vote file says that the journal had five entries.
     node.note_flushed();
-    let why = copy.go_on(None, &mut CopyPace::new(None, &mut |_| ())).unwrap_err().to_string();
+    let why = copy.go_on(None, &mut Pace::new(None, &mut |_| ())).unwrap_err().to_string();
     assert!(why.contains("has no whole entry at position 20480"), "{why}");
 }
 
@@ -401,7 +399,7 @@ fn damage_in_the_last_entry_is_noticed_before_the_vote_file_knows_the_entry() {
         let (_target, mut copy) = node.copy();
         copy.timeout = Duration::from_millis(1);
         node.overwrite(2 * 4096 + at, b"XXXX");
-        let why = copy.go_on(None, &mut CopyPace::new(None, &mut |_| ())).unwrap_err().to_string();
+        let why = copy.go_on(None, &mut Pace::new(None, &mut |_| ())).unwrap_err().to_string();
         assert!(why.contains("the entry at position 8192 is damaged"), "byte {at}: {why}");
     }
 }
@@ -419,7 +417,7 @@ fn an_unfinished_last_entry_is_left_out_unless_the_node_notes_that_it_was_on_dis
                 node.note_flushed();
             }
         };
-        match copy.go_on(None, &mut CopyPace::new(None, &mut with_each_read)) {
+        match copy.go_on(None, &mut Pace::new(None, &mut with_each_read)) {
             Ok(_) => assert!(!node_runs && copy.bytes() == 4096),
             Err(why) => assert!(node_runs && why.to_string().contains("no whole entry"), "{why}"),
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use uuid::Uuid;
 
-use super::stored::StoredBackup;
+use super::stored::Backup;
 use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_core::metadata::{Catalog, Topic};
 use hutong_protocol::model::ids::{RaftGroupId, TopicId};
@@ -68,7 +68,7 @@ fn unusual_replicas(groups: &BTreeSet<RaftGroupId>, catalog: &Catalog) -> Option
     wanted.collect::<Option<Vec<_>>>()?.into_iter().max()
 }
 
-impl StoredBackup {
+impl Backup {
     /// All topics of the backup, also those in its trash, sorted by name.
     ///
     /// # Errors

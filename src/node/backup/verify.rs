@@ -11,9 +11,9 @@ use anyhow::Result;
 
 use super::checksums::{CHANGED, check_length, unreadable};
 use super::cluster::place::CONTENTS;
-use super::live_source::CopyPace;
+use super::live_source::Pace;
 use super::source::{self, path_of};
-use super::stored::{Faults, StoredBackup, check_faults, damaged};
+use super::stored::{Backup, Faults, check_faults, damaged};
 use super::whole;
 use crate::data_dir::{dense_path, group_dir, group_files, segment_path};
 use crate::disk::segment_source::DirSource;
@@ -52,7 +52,7 @@ pub(super) fn name_of(group: RaftGroupId, file: GroupFile) -> String {
     path_of(Path::new(""), group, file).display().to_string()
 }
 
-impl StoredBackup {
+impl Backup {
     /// Reads all files of the backup, and checks that they can be restored. `progress` is called
     /// with the number of bytes that were read so far.
     ///
@@ -60,18 +60,14 @@ impl StoredBackup {
     /// If any files are damaged. The message names them.
     pub fn verify(&self, progress: &mut dyn FnMut(u64)) -> Result<()> {
         let groups = self.groups()?;
-        let mut pace = CopyPace::new(None, progress);
+        let mut pace = Pace::new(None, progress);
         match &self.in_bucket {
             Some(found) => found.verify(&mut pace),
             None => self.verify_groups(&groups, &mut pace),
         }
     }
 
-    pub(super) fn verify_groups(
-        &self,
-        groups: &[RaftGroupId],
-        pace: &mut CopyPace<'_>,
-    ) -> Result<()> {
+    pub(super) fn verify_groups(&self, groups: &[RaftGroupId], pace: &mut Pace<'_>) -> Result<()> {
         let found = Vec::from_iter(groups.iter().map(|group| self.damage(*group, pace)));
         check_faults(&self.dir, &found.iter().flat_map(|damage| damage.faults.clone()).collect())?;
         let first = self.checkpoint(CATALOG_GROUP)?;
@@ -85,7 +81,7 @@ impl StoredBackup {
     }
 
     /// Reads all files of one Raft group in the backup, and returns the damage in them.
-    pub(super) fn damage(&self, group: RaftGroupId, pace: &mut CopyPace<'_>) -> Damage {
+    pub(super) fn damage(&self, group: RaftGroupId, pace: &mut Pace<'_>) -> Damage {
         let present =
             Vec::from_iter(source::list(&self.dir, group).unwrap_or_default().into_keys());
         let Some(sums) = &self.sums else { return self.damage_within(group, &present, pace) };
@@ -102,7 +98,7 @@ impl StoredBackup {
         &self,
         group: RaftGroupId,
         present: &[GroupFile],
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Damage {
         let mut faults = Faults::new();
         let mut rotten = Vec::new();
@@ -162,7 +158,7 @@ impl StoredBackup {
         &self,
         group: RaftGroupId,
         id: DenseId,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<Vec<(PartitionKey, Block)>, String> {
         let bytes = fs::metadata(dense_path(&self.dir, group, id)).map_err(unreadable)?.len();
         let mut source = DirSource::new(&self.dir);
@@ -186,7 +182,7 @@ impl StoredBackup {
         group: RaftGroupId,
         present: &[GroupFile],
         checkpoint: &Checkpoint,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<(), BadSegment> {
         let last = checkpoint.applied;
         let segment_bytes = self.segment_bytes;

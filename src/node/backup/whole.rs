@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::dense_copy::DenseCopy;
-use super::target::TargetDirectory;
+use super::target::Target;
 use crate::data_dir::catalog::{self, checkpoint_of};
 use crate::disk::segment_source::DirSource;
 use hutong_core::dense::manifest::Flaw;
@@ -39,10 +39,7 @@ pub(super) fn check_all<'a>(
 
 /// Replays the entries of group 0 that were copied so far. The resulting checkpoint has the catalog
 /// of topics.
-pub(super) fn catalog_so_far(
-    target: &TargetDirectory,
-    node: LastNode<'_>,
-) -> anyhow::Result<Checkpoint> {
+pub(super) fn catalog_so_far(target: &Target, node: LastNode<'_>) -> anyhow::Result<Checkpoint> {
     catalog::replay(target.path(), target.files(CATALOG_GROUP)?, node)
 }
 

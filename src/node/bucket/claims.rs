@@ -10,12 +10,12 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::data_dir::random;
-use hutong_bucket::{Bucket, BucketFailure};
+use hutong_bucket::{Bucket, Failure};
 use hutong_core::journal::format::checksum;
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
 use hutong_core::packs::claims::{ClaimReading, Claims, Halt, LastEntries, LiveObjects, Objects};
 use hutong_core::packs::collector::owner_of;
-use hutong_core::packs::{ObjectName, Span};
+use hutong_core::packs::{Name, Span};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
@@ -143,12 +143,12 @@ impl Claim {
     }
 
     /// The names of the packs and indexes that this claim holds.
-    pub fn packs(&self) -> impl Iterator<Item = ObjectName> {
+    pub fn packs(&self) -> impl Iterator<Item = Name> {
         self.spans.iter().flat_map(|held| held.span.names(held.group))
     }
 
     /// The packs and indexes of this claim that are absent from a listing of a bucket.
-    pub fn missing_packs(&self, objects: &Objects) -> impl Iterator<Item = ObjectName> {
+    pub fn missing_packs(&self, objects: &Objects) -> impl Iterator<Item = Name> {
         self.packs().filter(|name| !objects.contains_key(&name.to_string()))
     }
 
@@ -203,11 +203,9 @@ impl Claims for ClaimsIn<'_> {
             Err(error) => error,
         };
         match error.downcast_ref() {
-            Some(BucketFailure::Missing(_)) => Ok(ClaimReading::Gone),
-            Some(BucketFailure::Away(_) | BucketFailure::Busy(_)) => Err(halt(error)),
-            Some(BucketFailure::Refused(_)) | None => {
-                Ok(ClaimReading::Unreadable(format!("{error:#}")))
-            }
+            Some(Failure::Missing(_)) => Ok(ClaimReading::Gone),
+            Some(Failure::Away(_) | Failure::Busy(_)) => Err(halt(error)),
+            Some(Failure::Refused(_)) | None => Ok(ClaimReading::Unreadable(format!("{error:#}"))),
         }
     }
 

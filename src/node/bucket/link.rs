@@ -7,7 +7,7 @@ use anyhow::{Context, Error, Result};
 
 use crate::bucket::pack_checks::{self, Check};
 use crate::config::Config;
-use hutong_bucket::{Bucket, BucketFailure};
+use hutong_bucket::{Bucket, Failure};
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 
 /// The timeout for a node's test of its bucket, which puts, gets, lists and deletes a small object.
@@ -46,7 +46,7 @@ impl NodeBucket {
     pub(crate) fn open(config: &Config, is_new: bool) -> Result<Option<NodeBucket>> {
         let Some(address) = &config.bucket else { return Ok(None) };
         let bucket = Bucket::open(address).map_err(Error::msg)?;
-        if is_new && let Err(refusal @ BucketFailure::Refused(_)) = bucket.probe(PROBE_TIMEOUT) {
+        if is_new && let Err(refusal @ Failure::Refused(_)) = bucket.probe(PROBE_TIMEOUT) {
             return Err(refusal.into());
         }
         let started = bucket.is_directory().then(|| pack_checks::start(bucket.clone()));

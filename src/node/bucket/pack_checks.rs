@@ -14,7 +14,7 @@ use crate::bucket::claims;
 use crate::bucket::requests::tell;
 use crate::mail::Mailbox;
 use hutong_bucket::Bucket;
-use hutong_core::packs::ObjectName;
+use hutong_core::packs::Name;
 use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::shard::boundary::bucket::{BucketEvent, ObjectFailure};
 
@@ -24,7 +24,7 @@ const INTACT_FOR: Duration = Duration::from_secs(600);
 
 /// A shard's request to verify a pack in the bucket.
 pub(crate) struct Check {
-    pub name: ObjectName,
+    pub name: Name,
     /// The pack must have at least so many bytes.
     pub length: u64,
     pub shard: Mailbox,
@@ -37,7 +37,7 @@ pub(super) fn start(bucket: Bucket) -> std::io::Result<mpsc::Sender<Check>> {
     let work = move || {
         // If this thread received a SIGTERM, the process would end without its orderly shutdown.
         let _ = nix::sys::signal::SigSet::all().thread_block();
-        let mut intact = BTreeMap::<ObjectName, Instant>::new();
+        let mut intact = BTreeMap::<Name, Instant>::new();
         for Check { name, length, shard } in checks {
             intact.retain(|_, read_at| read_at.elapsed() < INTACT_FOR);
             let result = check(&bucket, name, length, intact.contains_key(&name));
@@ -53,12 +53,7 @@ pub(super) fn start(bucket: Bucket) -> std::io::Result<mpsc::Sender<Check>> {
 
 /// Checks that the directory is mounted, and that a pack in it is intact. If the pack `was_read` in
 /// full a short time ago, only its last byte is read.
-fn check(
-    bucket: &Bucket,
-    name: ObjectName,
-    length: u64,
-    was_read: bool,
-) -> Result<(), ObjectFailure> {
+fn check(bucket: &Bucket, name: Name, length: u64, was_read: bool) -> Result<(), ObjectFailure> {
     let away = |error: anyhow::Error| ObjectFailure::Away(format!("{error:#}"));
     if !claims::list(bucket).map_err(away)?.iter().any(ClaimName::is_home) {
         return Err(ObjectFailure::Away(format!("{bucket} has no claims: check its mount")));
@@ -70,7 +65,7 @@ fn check(
         false => read_pack(bucket, name),
     };
     read.map(drop).map_err(|error| match is_damage(&error) {
-        true if error.is::<hutong_bucket::BucketFailure>() => ObjectFailure::Missing,
+        true if error.is::<hutong_bucket::Failure>() => ObjectFailure::Missing,
         true => {
             tracing::error!("{error}, so it counts as missing");
             ObjectFailure::Missing

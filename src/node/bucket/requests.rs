@@ -7,8 +7,8 @@ use bytes::Bytes;
 use crate::bucket::link::NodeBucket;
 use crate::bucket::pack_checks::Check;
 use crate::mail::{Mailbox, ShardMail};
-use hutong_bucket::BucketFailure;
-use hutong_core::packs::ObjectName;
+use hutong_bucket::Failure;
+use hutong_core::packs::Name;
 use hutong_core::shard::boundary::bucket::{BucketEvent, BucketRequest, ObjectFailure};
 
 const NO_BUCKET: &str = "this node has none: start it with --bucket";
@@ -49,7 +49,7 @@ pub(crate) fn send(link: Option<&NodeBucket>, request: BucketRequest, shard: Mai
 
 fn put(
     link: Option<&NodeBucket>,
-    name: ObjectName,
+    name: Name,
     bytes: Bytes,
     done: impl FnOnce(Result<(), ObjectFailure>) + Send + 'static,
 ) {
@@ -61,14 +61,14 @@ fn put(
 
 fn get(
     link: Option<&NodeBucket>,
-    name: ObjectName,
+    name: Name,
     range: Option<Range<u64>>,
     done: impl FnOnce(Result<Bytes, ObjectFailure>) + Send + 'static,
 ) {
     let Some(link) = link else { return done(Err(ObjectFailure::Away(NO_BUCKET.into()))) };
     link.bucket.get_then(&name.to_string(), range, move |result| {
         done(result.map_err(|failure| match failure {
-            BucketFailure::Missing(_) => ObjectFailure::Missing,
+            Failure::Missing(_) => ObjectFailure::Missing,
             other => ObjectFailure::Away(other.to_string()),
         }));
     });

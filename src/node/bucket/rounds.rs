@@ -11,7 +11,7 @@ use crate::backup::Limits;
 use crate::backup::cluster::objects;
 use crate::backup::cluster::order::{BucketOrder, Maker};
 use crate::backup::cluster::own::OwnShard;
-use crate::backup::cluster::shards::{AskedShard, GroupsSurvey};
+use crate::backup::cluster::shards::{AskedShard, Survey};
 use crate::bucket::claims::{self, ClaimsIn};
 use crate::bucket::error_log::ErrorLog;
 use crate::bucket::link::NodeBucket;
@@ -23,7 +23,7 @@ use hutong_bucket::Bucket;
 use hutong_core::metadata::BucketConfig;
 use hutong_core::packs::claim_names::ClaimKind;
 use hutong_core::packs::claims::{LiveObjects, Objects};
-use hutong_core::packs::{ObjectName, collector};
+use hutong_core::packs::{Name, collector};
 use hutong_core::shard::boundary::bucket::BucketEvent;
 use hutong_core::shard::peers::wire::admin_call::AdminCall;
 
@@ -101,7 +101,7 @@ impl Rounds {
     }
 
     /// Asks all shards of the cluster about their Raft groups, beginning with those of this node.
-    fn survey(&self) -> Result<GroupsSurvey> {
+    fn survey(&self) -> Result<Survey> {
         let own = (0..self.node.shards.len())
             .map(|shard| AskedShard::own(OwnShard::of(&self.node, shard)));
         let mut shards = Vec::from_iter(own);
@@ -115,7 +115,7 @@ impl Rounds {
             shards.push(first);
             shards.extend((1..count).map(open));
         }
-        GroupsSurvey::of(shards)
+        Survey::of(shards)
     }
 
     /// Writes the first claim of a new or restored cluster, and then proposes the owner number in
@@ -205,8 +205,8 @@ impl Rounds {
 
 /// Tells the leader of each Raft group which of its packs are missing from the bucket. The leader
 /// reports them, and uploads their records again if it can.
-fn report_lost_packs(found: &GroupsSurvey, held: &LiveObjects, objects: &Objects) -> Result<()> {
-    for ObjectName { group, number, .. } in held.missing_packs(objects) {
+fn report_lost_packs(found: &Survey, held: &LiveObjects, objects: &Objects) -> Result<()> {
+    for Name { group, number, .. } in held.missing_packs(objects) {
         found.leader(group)?.shard.admin_call(&AdminCall::Lost { group, number })?;
     }
     Ok(())

@@ -15,7 +15,7 @@ use crate::bucket::link::{NodeBucket, PROBE_TIMEOUT};
 use crate::bucket::requests::tell;
 use crate::metrics::NodeFacts;
 use crate::os::host;
-use hutong_bucket::BucketFailure;
+use hutong_bucket::Failure;
 use hutong_core::packs::claim_names::{ClaimName, silent_owners};
 use hutong_core::shard::boundary::bucket::{BucketEvent, BucketState};
 use hutong_core::shard::report::bucket::BucketFacts;
@@ -138,7 +138,7 @@ impl BucketWatch {
         let bucket = &self.link.bucket;
         let all = claims::list(bucket).map_err(|why| {
             // A bucket refuses requests if it was deleted, or if the node's keys were revoked.
-            let is_refused = matches!(why.downcast_ref(), Some(BucketFailure::Refused(_)));
+            let is_refused = matches!(why.downcast_ref(), Some(Failure::Refused(_)));
             let is_unproven = is_refused || before == BucketState::Unproven;
             let state = if is_unproven { BucketState::Unproven } else { BucketState::Away };
             FailedCheck { state, why: format!("{why:#}") }

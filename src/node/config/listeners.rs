@@ -18,14 +18,14 @@ const PROTOCOLS: &str = "--listener-security-protocol-map";
 
 /// A listener of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListenerConfig {
+pub struct Listener {
     /// The listener's name in capital letters, as in Kafka.
     pub name: String,
     pub protocol: Protocol,
     pub reach: Reach,
 }
 
-impl ListenerConfig {
+impl Listener {
     /// Whether only this machine can connect to the listener.
     pub fn is_loopback(&self) -> bool {
         self.reach.listen.iter().all(|address| address.ip().to_canonical().is_loopback())
@@ -51,7 +51,7 @@ pub fn listeners(
     options: ListenerOptions,
     own: Option<&Peer>,
     shards: u16,
-) -> Result<Vec<ListenerConfig>, ConfigError> {
+) -> Result<Vec<Listener>, ConfigError> {
     let mut advertised = named(ADVERTISED, options.advertised.as_deref(), "://")?;
     if let Some(typed) = &options.advertise {
         if !advertised.is_empty() {
@@ -91,7 +91,7 @@ pub fn listeners(
         let by = if options.advertise.is_some() { "--advertise" } else { ADVERTISED };
         let reach = Reach::new(options.listen, told(NAME_DEFAULT), by, own, shards)?;
         let protocol = protocol_of(NAME_DEFAULT, &protocols)?;
-        return with_one_port_checked(vec![ListenerConfig {
+        return with_one_port_checked(vec![Listener {
             name: NAME_DEFAULT.into(),
             protocol,
             reach,
@@ -109,7 +109,7 @@ pub fn listeners(
             None => address.clone(),
         };
         let reach = Reach::of_listener(typed, &address, told(name), shards)?;
-        listeners.push(ListenerConfig { name: name.clone(), protocol, reach });
+        listeners.push(Listener { name: name.clone(), protocol, reach });
     }
     check_ports(&listeners, shards)?;
     with_one_port_checked(match own {
@@ -119,9 +119,7 @@ pub fn listeners(
 }
 
 /// Checks the listeners that have one port for all shards.
-fn with_one_port_checked(
-    listeners: Vec<ListenerConfig>,
-) -> Result<Vec<ListenerConfig>, ConfigError> {
+fn with_one_port_checked(listeners: Vec<Listener>) -> Result<Vec<Listener>, ConfigError> {
     for (at, listener) in
         listeners.iter().enumerate().filter(|(_, listener)| listener.reach.has_one_port())
     {
@@ -147,10 +145,10 @@ fn with_one_port_checked(
 /// Moves the listener to which other nodes connect to the front of the list. `own` is this node in
 /// `--peers`.
 fn with_that_of_nodes_first(
-    mut listeners: Vec<ListenerConfig>,
+    mut listeners: Vec<Listener>,
     own: &Peer,
-) -> Result<Vec<ListenerConfig>, ConfigError> {
-    let is_host = |listener: &ListenerConfig| {
+) -> Result<Vec<Listener>, ConfigError> {
+    let is_host = |listener: &Listener| {
         let ip: Option<IpAddr> = own.host.parse().ok();
         listener.reach.advertise_host == own.host
             || listener.reach.listen.iter().any(|address| Some(address.ip()) == ip)
@@ -236,9 +234,9 @@ fn protocol_of(name: &str, protocols: &[(String, String)]) -> Result<Protocol, C
 
 /// The option that gives the chosen listeners this protocol, and leaves the others as they are.
 pub(super) fn protocol_option(
-    listeners: &[ListenerConfig],
+    listeners: &[Listener],
     protocol: Protocol,
-    is_chosen: impl Fn(&ListenerConfig) -> bool,
+    is_chosen: impl Fn(&Listener) -> bool,
 ) -> String {
     let entries = listeners.iter().map(|listener| {
         let protocol = if is_chosen(listener) { protocol } else { listener.protocol };
@@ -248,8 +246,8 @@ pub(super) fn protocol_option(
 }
 
 /// Checks that no two listeners need the same port.
-fn check_ports(listeners: &[ListenerConfig], shards: u16) -> Result<(), ConfigError> {
-    let meet = |of_one: &SocketAddr, of_other: &SocketAddr, [one, other]: [&ListenerConfig; 2]| {
+fn check_ports(listeners: &[Listener], shards: u16) -> Result<(), ConfigError> {
+    let meet = |of_one: &SocketAddr, of_other: &SocketAddr, [one, other]: [&Listener; 2]| {
         let any = |ip: IpAddr| ip.is_unspecified();
         let apart = of_one.port().abs_diff(of_other.port());
         let lower = if of_one.port() < of_other.port() { one } else { other };
@@ -260,7 +258,7 @@ fn check_ports(listeners: &[ListenerConfig], shards: u16) -> Result<(), ConfigEr
     };
     for (at, one) in listeners.iter().enumerate() {
         for other in &listeners[at + 1..] {
-            let ports = |listener: &ListenerConfig| {
+            let ports = |listener: &Listener| {
                 let first = listener.reach.listen[0].port();
                 format!(
                     "{} ({first} to {})",

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use crate::config::checks::{http_address, within};
 use crate::config::cpus::placement;
-use crate::config::listeners::{ListenerConfig, ListenerOptions, listeners};
+use crate::config::listeners::{Listener, ListenerOptions, listeners};
 use crate::config::memory::JOURNAL_CACHE_BYTES_MIN;
 use crate::config::peers::Peer;
 use crate::config::security::{PASSWORD_VARIABLE, Security};
@@ -118,7 +118,7 @@ pub struct Config {
     pub is_frozen: bool,
     /// Where the node listens, and which addresses clients are told. Other nodes use the first
     /// listener.
-    pub listeners: Vec<ListenerConfig>,
+    pub listeners: Vec<Listener>,
     pub security: Security,
     pub shards: u16,
     /// The number of Raft groups. `None` means the number in the data directory, or the default if

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use ureq::http::Uri;
 
 use super::checks::{ConfigError, items};
-use super::listeners::ListenerConfig;
+use super::listeners::Listener;
 use super::options::RawConfig;
 use super::security::{ListenerSecurity, ListenerTls, Security};
 use super::web::{self, Certificate};
@@ -112,7 +112,7 @@ impl RestConfig {
     /// open by accident, or through which nobody could log in.
     pub(super) fn secure(
         &mut self,
-        listeners: &[ListenerConfig],
+        listeners: &[Listener],
         security: &Security,
     ) -> Result<Option<ListenerTls>, ConfigError> {
         self.hosts.extend(

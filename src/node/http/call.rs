@@ -13,20 +13,20 @@ use hutong_protocol::limits::HTTP_REQUEST_BYTES_MAX;
 
 /// Why a request isn't carried out, as a status of HTTP and a sentence.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HttpRefusal {
+pub struct Refusal {
     pub status: u16,
     pub why: String,
 }
 
-impl HttpRefusal {
+impl Refusal {
     /// A refusal with this status and reason.
-    pub fn new(status: u16, why: impl Into<String>) -> HttpRefusal {
-        HttpRefusal { status, why: why.into() }
+    pub fn new(status: u16, why: impl Into<String>) -> Refusal {
+        Refusal { status, why: why.into() }
     }
 }
 
-impl From<HttpRefusal> for Response {
-    fn from(HttpRefusal { status, why }: HttpRefusal) -> Response {
+impl From<Refusal> for Response {
+    fn from(Refusal { status, why }: Refusal) -> Response {
         Response::error(status, why + "\n")
     }
 }
@@ -90,9 +90,9 @@ impl Call {
     ///
     /// # Errors
     /// As soon as the body is known to be too large, to be cut off, or to find no room.
-    pub async fn body(&mut self, bytes_max: usize) -> Result<Vec<u8>, HttpRefusal> {
+    pub async fn body(&mut self, bytes_max: usize) -> Result<Vec<u8>, Refusal> {
         let too_large = || {
-            HttpRefusal::new(
+            Refusal::new(
                 413,
                 format!("the body has more than {bytes_max} bytes: send a smaller one"),
             )
@@ -103,7 +103,7 @@ impl Call {
         let mut body = Vec::new();
         while let Some(frame) = self.body.frame().await {
             let why = "the body is cut off, or its chunks are malformed: send it again";
-            let frame = frame.map_err(|_| HttpRefusal::new(400, why))?;
+            let frame = frame.map_err(|_| Refusal::new(400, why))?;
             let Some(piece) = frame.data_ref() else { continue };
             if piece.len() > bytes_max - body.len() {
                 return Err(too_large());
@@ -119,11 +119,11 @@ impl Call {
     ///
     /// # Errors
     /// If the site's requests hold too much together.
-    pub fn hold(&mut self, bytes: usize) -> Result<(), HttpRefusal> {
+    pub fn hold(&mut self, bytes: usize) -> Result<(), Refusal> {
         let more = counted(self.bytes + bytes) - counted(self.bytes);
         let why = "the node holds too many large bodies at once: try again";
         let left = self.client.room.get().checked_sub(more);
-        self.client.room.set(left.ok_or_else(|| HttpRefusal::new(503, why))?);
+        self.client.room.set(left.ok_or_else(|| Refusal::new(503, why))?);
         self.bytes += bytes;
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, oneshot};
 
-use super::call::{Call, HttpRefusal};
+use super::call::{Call, Refusal};
 use super::message::Response;
 use crate::os::host;
 
@@ -38,7 +38,7 @@ impl Jobs {
     pub async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, HttpRefusal> {
+    ) -> Result<T, Refusal> {
         self.run_for(None, job).await
     }
 
@@ -55,7 +55,7 @@ impl Jobs {
         &self,
         call: Option<&Call>,
         job: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, HttpRefusal> {
+    ) -> Result<T, Refusal> {
         let place = self.places.clone().acquire_owned().await;
         if let Some(call) = call {
             call.begin_work();
@@ -71,7 +71,7 @@ impl Jobs {
             // A job keeps its place until it ends, even if its client goes.
             drop(place);
         });
-        started.map_err(|error| HttpRefusal::new(503, format!("no thread starts: {error}")))?;
-        told.await.map_err(|_| HttpRefusal::new(500, "the request's thread has ended early"))
+        started.map_err(|error| Refusal::new(503, format!("no thread starts: {error}")))?;
+        told.await.map_err(|_| Refusal::new(500, "the request's thread has ended early"))
     }
 }

@@ -28,7 +28,7 @@ use std::time::Duration;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tokio::runtime::{Builder, LocalOptions};
 
-pub use call::{Call, HttpRefusal};
+pub use call::{Call, Refusal};
 use hutong_tls::server::Handshake;
 pub use jobs::{Jobs, Priority};
 pub use message::{ConnectionEnds, Request, Response};

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::checkers::CheckJob;
 use super::link::unavailable;
-use super::{Ownership, SchemaLogFailure, Schemas, TIMEOUT, View};
+use super::{Failure, Ownership, Schemas, TIMEOUT, View};
 use hutong_core::shard::boundary::schemas::{LogAnswer, LogPart, LogRequest, RegistryTopic};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::kafka::unpack::Unpacked;
@@ -26,7 +26,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Somebody who waits until the node has all that was acknowledged before.
 #[derive(Debug)]
 pub(super) enum Waiter {
-    Caller(flume::Sender<Result<(), SchemaLogFailure>>),
+    Caller(flume::Sender<Result<(), Failure>>),
     /// A check that has met an unknown schema.
     Check(CheckJob),
 }
@@ -68,7 +68,7 @@ fn follow(schemas: Schemas) {
 }
 
 /// Reads up to an end that a read index check has confirmed.
-fn catch_up(schemas: &Schemas) -> Result<(), SchemaLogFailure> {
+fn catch_up(schemas: &Schemas) -> Result<(), Failure> {
     let link = &schemas.0.link;
     let view = schemas.view();
     let mut until = Instant::now() + TIMEOUT;
@@ -129,7 +129,7 @@ fn has_gap(part: &LogPart, from: i64) -> bool {
 
 /// Applies the records of a part that are new, batch by batch. A batch that can't be read stops
 /// the registry, since it may have given out ids.
-fn apply(registry: &Registry, part: &LogPart) -> Result<(), SchemaLogFailure> {
+fn apply(registry: &Registry, part: &LogPart) -> Result<(), Failure> {
     let mut skipped = Vec::new();
     for (place, header) in record_batch::batches(&part.batches) {
         let from = registry.end();
@@ -159,7 +159,7 @@ fn apply(registry: &Registry, part: &LogPart) -> Result<(), SchemaLogFailure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hutong_core::shard::boundary::schemas::SchemasWriter;
+    use hutong_core::shard::boundary::schemas::Writer;
     use hutong_protocol::kafka::record_batch::{
         BatchProducer, build_batch, set_base_offset_and_epoch,
     };
@@ -175,7 +175,7 @@ mod tests {
         let topic = RegistryTopic {
             id: TopicId([1; 16]),
             group: RaftGroupId(0),
-            writer: SchemasWriter::Registry,
+            writer: Writer::Registry,
             restores: 0,
             was_promoted: false,
         };

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{SchemaLogFailure, SchemaMail};
+use super::{Failure, SchemaMail};
 use crate::mail::{Mailbox, ShardMail};
 use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, RegistryTopic};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, shard_of_group};
@@ -42,11 +42,7 @@ impl ShardMailboxes {
     }
 
     /// The topic as the leader of the catalog knows it. With `create`, a missing one is made.
-    pub fn find(
-        &self,
-        create: bool,
-        until: Instant,
-    ) -> Result<Option<RegistryTopic>, SchemaLogFailure> {
+    pub fn find(&self, create: bool, until: Instant) -> Result<Option<RegistryTopic>, Failure> {
         loop {
             match self.ask(CATALOG_GROUP, LogRequest::Find { create }, until) {
                 LogAnswer::Found(topic) => return Ok(topic),
@@ -62,7 +58,7 @@ impl ShardMailboxes {
         topic: RegistryTopic,
         answer: LogAnswer,
         until: Instant,
-    ) -> Result<Option<RegistryTopic>, SchemaLogFailure> {
+    ) -> Result<Option<RegistryTopic>, Failure> {
         pause_after(answer, until)?;
         Ok(match self.ask(CATALOG_GROUP, LogRequest::Find { create: false }, until) {
             LogAnswer::Found(found) => found,
@@ -75,11 +71,11 @@ impl ShardMailboxes {
 ///
 /// # Errors
 /// If that answer is final, or no time is left.
-pub(super) fn pause_after(answer: LogAnswer, until: Instant) -> Result<(), SchemaLogFailure> {
+pub(super) fn pause_after(answer: LogAnswer, until: Instant) -> Result<(), Failure> {
     let why = match answer {
-        LogAnswer::Refused(why) => return Err(SchemaLogFailure::Refused(why)),
+        LogAnswer::Refused(why) => return Err(Failure::Refused(why)),
         LogAnswer::NoSpace => {
-            return Err(SchemaLogFailure::NoSpace(format!(
+            return Err(Failure::NoSpace(format!(
                 "the disk of the node that leads topic {SCHEMAS_TOPIC} is full: free some space"
             )));
         }
@@ -94,8 +90,8 @@ pub(super) fn pause_after(answer: LogAnswer, until: Instant) -> Result<(), Schem
 }
 
 /// The failure of a request that nobody has answered, for this reason.
-pub(super) fn unavailable(why: &str) -> SchemaLogFailure {
-    SchemaLogFailure::Unavailable(format!(
+pub(super) fn unavailable(why: &str) -> Failure {
+    Failure::Unavailable(format!(
         "topic {SCHEMAS_TOPIC} isn't available, since {why}: try again, and see 'hutong cluster \
          status'"
     ))

@@ -23,7 +23,7 @@ pub use checkers::CheckCounts;
 use checkers::Checkers;
 use follower::Waiter;
 pub use hutong_core::shard::boundary::schemas::SchemaVerdict;
-use hutong_core::shard::boundary::schemas::{RegistryTopic, SchemasWriter};
+use hutong_core::shard::boundary::schemas::{RegistryTopic, Writer};
 use hutong_schema::registry::Registry;
 pub use lineage::Lineage;
 use link::ShardMailboxes;
@@ -45,7 +45,7 @@ const SYNC_TIMEOUT: Duration = TIMEOUT.saturating_mul(2);
 /// The stack of a thread that parses schemas. It only takes memory as far as it is used.
 const STACK_BYTES: usize = 16 << 20;
 
-/// A handle of the node's schemas. Calls that return a [`SchemaLogFailure`] block for up to some
+/// A handle of the node's schemas. Calls that return a [`Failure`] block for up to some
 /// seconds.
 #[derive(Clone, Debug)]
 pub struct Schemas(Arc<SchemasState>);
@@ -119,7 +119,7 @@ pub enum Appended {
 
 /// Why the registry's topic can't be read or written. The text has the cause and the cure.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SchemaLogFailure {
+pub enum Failure {
     /// No answer has come in time. A change may have been made all the same.
     #[error("{0}")]
     Unavailable(String),
@@ -133,9 +133,9 @@ pub enum SchemaLogFailure {
 impl View {
     fn of(registry: Arc<Registry>, topic: RegistryTopic) -> View {
         let ownership = match topic.writer {
-            SchemasWriter::Registry => Ownership::Own,
-            SchemasWriter::Mirror => Ownership::Mirrored,
-            SchemasWriter::Clients => Ownership::Foreign,
+            Writer::Registry => Ownership::Own,
+            Writer::Mirror => Ownership::Mirrored,
+            Writer::Clients => Ownership::Foreign,
         };
         View { registry, topic: ownership, lineage: Some(Lineage(topic)) }
     }
@@ -175,7 +175,7 @@ impl Schemas {
     ///
     /// # Errors
     /// If no leader confirms that in time.
-    pub fn sync(&self) -> Result<View, SchemaLogFailure> {
+    pub fn sync(&self) -> Result<View, Failure> {
         let link = &self.0.link;
         if !self.is_following() && link.find(false, Instant::now() + TIMEOUT)?.is_none() {
             return Ok(View::without_topic());

@@ -10,7 +10,7 @@ use hutong_protocol::kafka::unpack::{Record, UnpackError, Unpacked};
 use hutong_protocol::limits::{FRAME_BYTES_MAX, PRODUCE_DECOMPRESSED_BYTES_MAX};
 use hutong_schema::Schema;
 use hutong_schema::registry::{Absence, Registry};
-use hutong_schema::wire::{self, RecordPart, SchemaName};
+use hutong_schema::wire::{self, Name, Part};
 
 /// A refusal is cut off after so many bytes. A field's path may have text from the record.
 const REASON_BYTES_MAX: usize = 1000;
@@ -34,14 +34,14 @@ pub(super) struct Judge<'a> {
 
 /// The check of the keys of a batch, or of its values.
 struct FieldVerifier<'a> {
-    part: RecordPart,
+    part: Part,
     check: &'a FieldCheck,
     /// The version that the last record has named. Most batches name only one.
     last: Option<NamedVersion>,
 }
 
 struct NamedVersion {
-    name: SchemaName,
+    name: Name,
     id: u32,
     /// `None` if only the id is checked.
     schema: Option<Arc<Schema>>,
@@ -72,7 +72,7 @@ impl<'a> Judge<'a> {
             UnpackError::TooLarge => BatchError::TooLargeInside { bytes_max },
             UnpackError::Damaged => BatchError::BadRecord { claimed, found: 0 },
         })?;
-        let mut fields = [(RecordPart::Key, &checks.key), (RecordPart::Value, &checks.value)]
+        let mut fields = [(Part::Key, &checks.key), (Part::Value, &checks.value)]
             .map(|(part, check)| Some(FieldVerifier { part, check: check.as_ref()?, last: None }));
         for (record, index) in unpacked.records().zip(0..) {
             let record = record.map_err(|_| BatchError::BadRecord { claimed, found: index })?;
@@ -96,8 +96,7 @@ impl<'a> Judge<'a> {
         field: &mut FieldVerifier<'_>,
         record: &Record<'_>,
     ) -> Result<(), CheckFault> {
-        let Some(bytes) = (if field.part == RecordPart::Key { record.key } else { record.value })
-        else {
+        let Some(bytes) = (if field.part == Part::Key { record.key } else { record.value }) else {
             return Ok(());
         };
         let header = field.part.header().as_bytes();
@@ -124,7 +123,7 @@ impl<'a> Judge<'a> {
 
     fn version(
         &self,
-        name: SchemaName,
+        name: Name,
         FieldCheck { subject, depth }: &FieldCheck,
     ) -> Result<NamedVersion, CheckFault> {
         let stored = self.registry.live_version(subject, name).map_err(|absence| {
@@ -135,8 +134,8 @@ impl<'a> Judge<'a> {
                 Absence::Deleted => "which was deleted from the topic's subject",
             };
             let name = match name {
-                SchemaName::Id(id) => id.to_string(),
-                SchemaName::Guid(guid) => uuid::Uuid::from_bytes(guid).to_string(),
+                Name::Id(id) => id.to_string(),
+                Name::Guid(guid) => uuid::Uuid::from_bytes(guid).to_string(),
             };
             CheckFault::Bad(format!(
                 "names schema {name}, {why}: register it under {subject}, or name another subject \
@@ -152,8 +151,8 @@ impl<'a> Judge<'a> {
     }
 }
 
-fn mismatch(part: RecordPart, index: i32, why: &str) -> SchemaVerdict {
-    let field = if part == RecordPart::Key { "key" } else { "value" };
+fn mismatch(part: Part, index: i32, why: &str) -> SchemaVerdict {
+    let field = if part == Part::Key { "key" } else { "value" };
     let why = &why[..why.floor_char_boundary(REASON_BYTES_MAX)];
     SchemaVerdict::Mismatch { index, why: format!("the {field} of record {index} {why}") }
 }

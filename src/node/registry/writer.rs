@@ -5,8 +5,8 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::link::{ShardMailboxes, pause_after};
-use super::{Appended, Ownership, SchemaLogFailure, Schemas, TIMEOUT, View};
-use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, RegistryTopic, SchemasWriter};
+use super::{Appended, Failure, Ownership, Schemas, TIMEOUT, View};
+use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, RegistryTopic, Writer};
 use hutong_protocol::kafka::record_batch::{
     self, BATCH_HEADER_BYTES, BatchProducer, NewRecord, build_timed_batch,
 };
@@ -18,7 +18,7 @@ impl Schemas {
     ///
     /// # Errors
     /// As for `sync`, or if the registry may not write.
-    pub fn prepare(&self) -> Result<View, SchemaLogFailure> {
+    pub fn prepare(&self) -> Result<View, Failure> {
         let until = Instant::now() + TIMEOUT;
         loop {
             let view = self.sync()?;
@@ -27,8 +27,8 @@ impl Schemas {
             }
             // The topic's leader may not have heard of an adoption yet, so the catalog's is asked.
             match self.0.link.find(true, until)?.map(|topic| topic.writer) {
-                Some(SchemasWriter::Mirror) => return Err(is_mirrored()),
-                Some(SchemasWriter::Clients) => return Err(is_foreign()),
+                Some(Writer::Mirror) => return Err(is_mirrored()),
+                Some(Writer::Clients) => return Err(is_foreign()),
                 _ => pause_after(LogAnswer::Retry("its leader is behind".into()), until)?,
             }
         }
@@ -43,7 +43,7 @@ impl Schemas {
         view: &View,
         end: i64,
         records: &[RecordToAppend],
-    ) -> Result<Appended, SchemaLogFailure> {
+    ) -> Result<Appended, Failure> {
         let Some(lineage) = view.lineage else { return Ok(Appended::Overtaken) };
         let records = Vec::from_iter(records.iter().map(|record| NewRecord {
             key: Some(&record.key),
@@ -67,7 +67,7 @@ fn append_batch(
     mut topic: RegistryTopic,
     end: i64,
     batch: &Bytes,
-) -> Result<Appended, SchemaLogFailure> {
+) -> Result<Appended, Failure> {
     let id = topic.id;
     let until = Instant::now() + TIMEOUT;
     let mut is_in_doubt = false;
@@ -104,15 +104,15 @@ fn begins_with(batches: &[u8], offset: i64, batch: &[u8]) -> bool {
     })
 }
 
-fn is_mirrored() -> SchemaLogFailure {
-    SchemaLogFailure::Refused(format!(
+fn is_mirrored() -> Failure {
+    Failure::Refused(format!(
         "topic {SCHEMAS_TOPIC} is a mirror's copy, so this registry only reads: make the change at \
          the source, or run 'hutong mirror promote --from SOURCE {SCHEMAS_TOPIC}'"
     ))
 }
 
-fn is_foreign() -> SchemaLogFailure {
-    SchemaLogFailure::Refused(format!(
+fn is_foreign() -> Failure {
+    Failure::Refused(format!(
         "topic {SCHEMAS_TOPIC} wasn't made by this registry, so it only reads: stop any other \
          registry that writes there, and run 'hutong schema adopt'"
     ))

@@ -21,7 +21,7 @@ use crate::backup::first_start::check_first_start;
 use crate::bucket::link::NodeBucket;
 use crate::bucket::maintenance;
 use crate::cache::{self, CacheBounds, ShardCache};
-use crate::config::listeners::ListenerConfig;
+use crate::config::listeners::Listener;
 use crate::config::peers::Peer;
 use crate::config::settling::Settling;
 use crate::config::{ByteSize, Config, CpuPlacement, RestConfig, Timings};
@@ -364,9 +364,8 @@ fn start_shards(
     let endpoints = endpoints(config, &bound_sockets);
     let mut sockets: Vec<_> =
         bound_sockets.into_iter().map(|bound_sockets| bound_sockets.sockets.into_iter()).collect();
-    let shared = |listener: &ListenerConfig| {
-        SharedPort::of_shards(&listener.reach.advertise_host, config.shards)
-    };
+    let shared =
+        |listener: &Listener| SharedPort::of_shards(&listener.reach.advertise_host, config.shards);
     let mut ports: Vec<_> = config.listeners.iter().map(shared).map(Vec::into_iter).collect();
     for (shard, (mail, access)) in mails.into_iter().zip(access::of_shards(config)?).enumerate() {
         let shard = ShardId(shard as u16);

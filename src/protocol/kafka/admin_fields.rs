@@ -53,14 +53,14 @@ pub const LOSSES_TAG: i32 = 10_000;
 pub struct Loss {
     /// `None` if the client may not know of the topic.
     pub topic: Option<String>,
-    pub cause: LossCause,
+    pub cause: Cause,
     pub records: u64,
     pub certainty: Certainty,
 }
 
 /// What would delete the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LossCause {
+pub enum Cause {
     Retention,
     /// Compaction begins, or may take records sooner.
     Compaction,
@@ -103,9 +103,9 @@ impl Loss {
                 topic: reader.option(|it| it.text(TOPIC_NAME_BYTES_MAX))?.map(str::to_owned),
                 records: reader.u64()?,
                 cause: match reader.u8()? {
-                    1 => LossCause::Compaction,
-                    2 => LossCause::InTrash,
-                    _ => LossCause::Retention,
+                    1 => Cause::Compaction,
+                    2 => Cause::InTrash,
+                    _ => Cause::Retention,
                 },
                 certainty: match reader.u8()? {
                     0 => Certainty::Exact,

@@ -271,7 +271,7 @@ impl AclFilter<'_> {
 
 /// Something that a client wants to do.
 #[derive(Clone, Copy, Debug)]
-pub struct AccessQuestion<'a> {
+pub struct Question<'a> {
     pub principal: &'a str,
     /// The client's address. If it is none, only ACLs for every host count.
     pub host: &'a str,
@@ -280,7 +280,7 @@ pub struct AccessQuestion<'a> {
     pub name: &'a str,
 }
 
-/// The answer of the ACLs to a [`AccessQuestion`] about somebody who is no super user.
+/// The answer of the ACLs to a [`Question`] about somebody who is no super user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision<'a> {
     /// This ACL denies it, whatever others say.
@@ -294,10 +294,7 @@ pub enum Decision<'a> {
 }
 
 /// Finds the ACL that decides a question.
-pub fn explain<'a>(
-    acls: impl IntoIterator<Item = &'a Acl>,
-    asked: AccessQuestion<'_>,
-) -> Decision<'a> {
+pub fn explain<'a>(acls: impl IntoIterator<Item = &'a Acl>, asked: Question<'_>) -> Decision<'a> {
     let mut decision = Decision::NoAcl;
     for acl in acls.into_iter().filter(|acl| acl.is_on(asked.kind, asked.name)) {
         let counts = (acl.principal == asked.principal || acl.principal == EVERYONE)

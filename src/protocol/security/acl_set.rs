@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::acl::{AccessQuestion, Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
+use super::acl::{Acl, Operation, Pattern, Permission, Question, ResourceKind, WILDCARD};
 use super::names::EVERYONE;
 
 #[cfg(test)]
@@ -112,7 +112,7 @@ impl AclSet {
     }
 
     /// An ACL that denies what is asked.
-    pub fn denial<'a>(&'a self, asked: AccessQuestion<'a>) -> Option<&'a Acl> {
+    pub fn denial<'a>(&'a self, asked: Question<'a>) -> Option<&'a Acl> {
         self.deciding(asked.principal, asked.host, asked.kind, asked.name).find(|acl| {
             acl.permission == Permission::Deny && acl.operations() & asked.operation.bit() != 0
         })

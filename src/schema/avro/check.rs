@@ -5,11 +5,11 @@
 
 use super::input::{Input, PathStep, Result, deeper, mismatch, within};
 use super::limits::EMPTY_ITEMS_MAX;
-use super::types::{RecordType, Type, TypeId, TypeKind};
+use super::types::{Kind, RecordType, Type, TypeId};
 
 pub fn check(types: &[Type], root: TypeId, content: &[u8]) -> Result<()> {
     // If the whole schema is `bytes`, Confluent's serializers write them without a length.
-    if matches!(types[root].kind, TypeKind::Bytes(_)) {
+    if matches!(types[root].kind, Kind::Bytes(_)) {
         return Ok(());
     }
     let mut checker = Checker { types, input: Input { rest: content } };
@@ -36,22 +36,20 @@ impl Checker<'_> {
     fn value(&mut self, id: TypeId, depth: usize) -> Result<()> {
         let input = &mut self.input;
         match &self.types[id].kind {
-            TypeKind::Null => Ok(()),
-            TypeKind::Boolean => input.boolean().map(drop),
-            TypeKind::Int => input.int().map(drop),
-            TypeKind::Long => input.long().map(drop),
-            TypeKind::Float => input.take(4).map(drop),
-            TypeKind::Double => input.take(8).map(drop),
-            TypeKind::String => input.skip_text(),
-            TypeKind::Bytes(_) => input.bytes().map(drop),
-            TypeKind::Fixed(size, _) => input.take(*size).map(drop),
-            TypeKind::Enum(of_enum) => {
-                input.choice(of_enum.symbols.len(), "enum's symbol").map(drop)
-            }
-            TypeKind::Union(branches) => self.union(branches, deeper(depth)?),
-            TypeKind::Array(items) => self.array(*items, deeper(depth)?),
-            TypeKind::Map(values) => self.map(*values, deeper(depth)?),
-            TypeKind::Record(record) => self.record(record, deeper(depth)?),
+            Kind::Null => Ok(()),
+            Kind::Boolean => input.boolean().map(drop),
+            Kind::Int => input.int().map(drop),
+            Kind::Long => input.long().map(drop),
+            Kind::Float => input.take(4).map(drop),
+            Kind::Double => input.take(8).map(drop),
+            Kind::String => input.skip_text(),
+            Kind::Bytes(_) => input.bytes().map(drop),
+            Kind::Fixed(size, _) => input.take(*size).map(drop),
+            Kind::Enum(of_enum) => input.choice(of_enum.symbols.len(), "enum's symbol").map(drop),
+            Kind::Union(branches) => self.union(branches, deeper(depth)?),
+            Kind::Array(items) => self.array(*items, deeper(depth)?),
+            Kind::Map(values) => self.map(*values, deeper(depth)?),
+            Kind::Record(record) => self.record(record, deeper(depth)?),
         }
     }
 

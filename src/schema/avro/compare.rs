@@ -4,7 +4,7 @@
 use rustc_hash::FxHashMap;
 
 use super::limits::COMPARISON_DEPTH_MAX;
-use super::types::{Field, RecordType, Type, TypeId, TypeKind};
+use super::types::{Field, Kind, RecordType, Type, TypeId};
 use crate::limits::COMPARISON_STEPS_MAX;
 
 /// A step handles so many bytes of a name.
@@ -19,7 +19,7 @@ pub struct TypePair {
 
 /// A reason why a pair is incompatible. A `position` is that of a field in the reader's record.
 #[derive(Clone, Copy)]
-pub enum Incompatibility {
+pub enum Fault {
     Type,
     Name,
     Size,
@@ -49,7 +49,7 @@ pub enum Stop {
 }
 
 /// The faults of each pair that was compared.
-pub type Faults = FxHashMap<TypePair, Vec<Incompatibility>>;
+pub type Faults = FxHashMap<TypePair, Vec<Fault>>;
 
 pub fn compare(reader: &[Type], writer: &[Type], root: TypePair) -> Result<Faults, Stop> {
     let attempt = |steps_left, skips_other_names| {
@@ -105,27 +105,24 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    fn faults_of(&mut self, pair: TypePair, depth: usize) -> Result<Vec<Incompatibility>, Stop> {
+    fn faults_of(&mut self, pair: TypePair, depth: usize) -> Result<Vec<Fault>, Stop> {
         let reader = &self.reader[pair.reader];
         let writer = &self.writer[pair.writer];
         let mut faults = Vec::new();
         if reader.kind.word() == writer.kind.word() && !names_match(reader, writer) {
-            faults.push(Incompatibility::Name);
+            faults.push(Fault::Name);
         }
         match (&reader.kind, &writer.kind) {
-            (_, TypeKind::Union(branches)) => {
+            (_, Kind::Union(branches)) => {
                 for branch in branches {
                     faults.extend(self.inside(TypePair { writer: *branch, ..pair }, depth)?);
                 }
             }
-            (TypeKind::Union(branches), _) => {
-                faults.extend(self.any(branches, pair.writer, depth)?)
-            }
-            (TypeKind::Array(reader), TypeKind::Array(writer))
-            | (TypeKind::Map(reader), TypeKind::Map(writer)) => {
+            (Kind::Union(branches), _) => faults.extend(self.any(branches, pair.writer, depth)?),
+            (Kind::Array(reader), Kind::Array(writer)) | (Kind::Map(reader), Kind::Map(writer)) => {
                 faults.extend(self.inside(TypePair { reader: *reader, writer: *writer }, depth)?);
             }
-            (TypeKind::Record(reader), TypeKind::Record(writer)) => {
+            (Kind::Record(reader), Kind::Record(writer)) => {
                 self.fields(pair.reader, reader, writer, depth, &mut faults)?;
             }
             (reader, writer) => faults.extend(self.leaves(reader, writer)?),
@@ -133,33 +130,29 @@ impl Comparison<'_> {
         Ok(faults)
     }
 
-    fn leaves(
-        &mut self,
-        reader: &TypeKind,
-        writer: &TypeKind,
-    ) -> Result<Option<Incompatibility>, Stop> {
+    fn leaves(&mut self, reader: &Kind, writer: &Kind) -> Result<Option<Fault>, Stop> {
         Ok(match (reader, writer) {
-            (TypeKind::Enum(reader), TypeKind::Enum(writer)) => {
+            (Kind::Enum(reader), Kind::Enum(writer)) => {
                 self.spend(name_steps(writer.symbols.iter()))?;
                 let default = reader.default.as_ref();
                 let has_default = default.is_some_and(|symbol| reader.symbols.contains(symbol));
                 (!has_default && !writer.symbols.is_subset(&reader.symbols))
-                    .then_some(Incompatibility::Symbols)
+                    .then_some(Fault::Symbols)
             }
-            (TypeKind::Fixed(reader, _), TypeKind::Fixed(writer, _)) => {
-                (reader != writer).then_some(Incompatibility::Size)
+            (Kind::Fixed(reader, _), Kind::Fixed(writer, _)) => {
+                (reader != writer).then_some(Fault::Size)
             }
-            (TypeKind::Long, TypeKind::Int)
-            | (TypeKind::Float, TypeKind::Int | TypeKind::Long)
-            | (TypeKind::Double, TypeKind::Int | TypeKind::Long | TypeKind::Float)
-            | (TypeKind::String, TypeKind::Bytes(_))
-            | (TypeKind::Bytes(_), TypeKind::String) => None,
-            _ => (reader.word() != writer.word()).then_some(Incompatibility::Type),
+            (Kind::Long, Kind::Int)
+            | (Kind::Float, Kind::Int | Kind::Long)
+            | (Kind::Double, Kind::Int | Kind::Long | Kind::Float)
+            | (Kind::String, Kind::Bytes(_))
+            | (Kind::Bytes(_), Kind::String) => None,
+            _ => (reader.word() != writer.word()).then_some(Fault::Type),
         })
     }
 
-    fn inside(&mut self, pair: TypePair, depth: usize) -> Result<Option<Incompatibility>, Stop> {
-        Ok((!self.is_compatible(pair, depth)?).then_some(Incompatibility::Inside(pair)))
+    fn inside(&mut self, pair: TypePair, depth: usize) -> Result<Option<Fault>, Stop> {
+        Ok((!self.is_compatible(pair, depth)?).then_some(Fault::Inside(pair)))
     }
 
     /// Looks for a branch of the reader that can read the writer's type.
@@ -168,8 +161,8 @@ impl Comparison<'_> {
         branches: &[TypeId],
         writer: TypeId,
         depth: usize,
-    ) -> Result<Option<Incompatibility>, Stop> {
-        let mut fault = Incompatibility::NoBranch;
+    ) -> Result<Option<Fault>, Stop> {
+        let mut fault = Fault::NoBranch;
         for reader in branches {
             let pair = TypePair { reader: *reader, writer };
             let reader = &self.reader[pair.reader];
@@ -181,7 +174,7 @@ impl Comparison<'_> {
                 return Ok(None);
             } else if is_namesake && reader.kind.word() == writer.kind.word() {
                 // This branch was meant to read the type, so its faults tell what to change.
-                fault = Incompatibility::Inside(pair);
+                fault = Fault::Inside(pair);
             }
         }
         Ok(Some(fault))
@@ -193,7 +186,7 @@ impl Comparison<'_> {
         reader: &RecordType,
         writer: &RecordType,
         depth: usize,
-        faults: &mut Vec<Incompatibility>,
+        faults: &mut Vec<Fault>,
     ) -> Result<(), Stop> {
         for (position, (name, field)) in reader.fields.iter().enumerate() {
             let names = || std::iter::once(name).chain(&field.aliases);
@@ -204,12 +197,10 @@ impl Comparison<'_> {
                 (Some(Field { of_type, .. }), None) => {
                     let pair = TypePair { reader: field.of_type, writer: *of_type };
                     if !self.is_compatible(pair, depth)? {
-                        faults.push(Incompatibility::InField { position, pair });
+                        faults.push(Fault::InField { position, pair });
                     }
                 }
-                (None, _) if field.default.is_none() => {
-                    faults.push(Incompatibility::NoDefault { position })
-                }
+                (None, _) if field.default.is_none() => faults.push(Fault::NoDefault { position }),
                 (None, _) => {}
             }
         }

@@ -14,7 +14,7 @@ use super::input::{Input, PathStep, Result, deeper, mismatch, within};
 use super::limits::{DECIMAL_BYTES_MAX, EXTRA_STEPS_MAX};
 use super::logical::{DURATION_PARTS, Meaning, decimal_text, to_hex};
 use super::syntax::read_value;
-use super::types::{RecordType, Type, TypeId, TypeKind, tagged_branch};
+use super::types::{Kind, RecordType, Type, TypeId, tagged_branch};
 use crate::limits::CONVERTED_BYTES_MAX;
 
 /// So many branches of a union are looked at in one step.
@@ -27,7 +27,7 @@ pub fn to_json(types: &[Type], root: TypeId, content: &[u8]) -> Result<Vec<u8>> 
     match types[root].kind {
         // If the whole schema is `bytes`, Confluent's serializers write them without a length.
         // Other serializers do write a length before a decimal.
-        TypeKind::Bytes(meaning) if meaning == Meaning::None || !has_length(content) => {
+        Kind::Bytes(meaning) if meaning == Meaning::None || !has_length(content) => {
             decoder.bytes(content, meaning)?;
         }
         _ => decoder.value(root, 0).and_then(|()| decoder.input.end())?,
@@ -51,33 +51,29 @@ struct Decoder<'a> {
 impl Decoder<'_> {
     fn value(&mut self, id: TypeId, depth: usize) -> Result<()> {
         match &self.types[id].kind {
-            TypeKind::Union(branches) => self.union(branches, deeper(depth)?),
-            TypeKind::Array(items) => self.array(*items, deeper(depth)?),
-            TypeKind::Map(values) => self.map(*values, deeper(depth)?),
-            TypeKind::Record(record) => self.record(record, deeper(depth)?),
+            Kind::Union(branches) => self.union(branches, deeper(depth)?),
+            Kind::Array(items) => self.array(*items, deeper(depth)?),
+            Kind::Map(values) => self.map(*values, deeper(depth)?),
+            Kind::Record(record) => self.record(record, deeper(depth)?),
             other => self.leaf(other),
         }
     }
 
     /// It is no part of `value`, so that its variables take no stack during the recursion.
-    fn leaf(&mut self, kind: &TypeKind) -> Result<()> {
+    fn leaf(&mut self, kind: &Kind) -> Result<()> {
         let input = &mut self.input;
         match kind {
-            TypeKind::Boolean => input.boolean().and_then(|value| self.scalar(value)),
-            TypeKind::Int => input.int().and_then(|number| self.scalar(number)),
-            TypeKind::Long => input.long().and_then(|number| self.scalar(number)),
-            TypeKind::Float => {
-                input.array().and_then(|bytes| self.float(f32::from_le_bytes(bytes)))
-            }
-            TypeKind::Double => {
-                input.array().and_then(|bytes| self.float(f64::from_le_bytes(bytes)))
-            }
-            TypeKind::String => input.text().and_then(|text| self.scalar(text)),
-            TypeKind::Bytes(meaning) => input.bytes().and_then(|bytes| self.bytes(bytes, *meaning)),
-            TypeKind::Fixed(size, meaning) => {
+            Kind::Boolean => input.boolean().and_then(|value| self.scalar(value)),
+            Kind::Int => input.int().and_then(|number| self.scalar(number)),
+            Kind::Long => input.long().and_then(|number| self.scalar(number)),
+            Kind::Float => input.array().and_then(|bytes| self.float(f32::from_le_bytes(bytes))),
+            Kind::Double => input.array().and_then(|bytes| self.float(f64::from_le_bytes(bytes))),
+            Kind::String => input.text().and_then(|text| self.scalar(text)),
+            Kind::Bytes(meaning) => input.bytes().and_then(|bytes| self.bytes(bytes, *meaning)),
+            Kind::Fixed(size, meaning) => {
                 input.take(*size).and_then(|bytes| self.bytes(bytes, *meaning))
             }
-            TypeKind::Enum(of_enum) => {
+            Kind::Enum(of_enum) => {
                 let index = input.choice(of_enum.symbols.len(), "enum's symbol")?;
                 self.scalar(&of_enum.symbols[index])
             }
@@ -114,8 +110,7 @@ impl Decoder<'_> {
         let Some(shape) = Shape::of_text(text) else { return Some(true) };
         self.steps_left = self.steps_left.checked_sub(branches.len() / BRANCHES_PER_STEP)?;
         // Most unions are a null and one other type, and need no trial.
-        let is_hex =
-            matches!(types[branches[index]].kind, TypeKind::Bytes(_) | TypeKind::Fixed(..));
+        let is_hex = matches!(types[branches[index]].kind, Kind::Bytes(_) | Kind::Fixed(..));
         let later = if is_hex { &branches[index + 1..] } else { &[] };
         let mut preferred = branches[..index].iter().chain(later);
         let has_rival = preferred.any(|other| shape.suits(&types[*other].kind));

@@ -5,14 +5,14 @@ use std::borrow::Cow;
 
 use super::limits::EXTRA_STEPS_MAX;
 use super::syntax::{Json, quote};
-use super::types::{Field, Type, TypeId, TypeKind, some_of};
+use super::types::{Field, Kind, Type, TypeId, some_of};
 use crate::limits::CONTENT_DEPTH_MAX;
 use crate::terms::Invalid;
 
 pub fn validate(types: &[Type]) -> Result<(), Invalid> {
     let mut validator = Validator { types, steps_left: EXTRA_STEPS_MAX };
     for owner in types {
-        let (TypeKind::Record(record), Some(named)) = (&owner.kind, &owner.named) else { continue };
+        let (Kind::Record(record), Some(named)) = (&owner.kind, &owner.named) else { continue };
         for (name, field) in record.fields.iter().filter(|_| !named.is_referenced) {
             let Some(default) = default_of(types, field) else { continue };
             let why = match validator.fits(field.of_type, default, 0) {
@@ -41,16 +41,14 @@ fn default_of<'a>(types: &[Type], field: &'a Field) -> Option<&'a Json<'a>> {
     static ANY_NUMBER: Json<'static> = Json::Number(Cow::Borrowed("0"));
     let default = field.default.as_ref()?;
     match (&types[field.of_type].kind, default.as_str()) {
-        (TypeKind::Float | TypeKind::Double, Some("NaN" | "Infinity" | "-Infinity")) => {
-            Some(&ANY_NUMBER)
-        }
+        (Kind::Float | Kind::Double, Some("NaN" | "Infinity" | "-Infinity")) => Some(&ANY_NUMBER),
         _ => Some(default),
     }
 }
 
 fn type_words(types: &[Type], id: TypeId) -> String {
     match &types[id].kind {
-        TypeKind::Union(branches) => {
+        Kind::Union(branches) => {
             format!("union of {}", some_of(branches.iter().map(|branch| types[*branch].tag())))
         }
         _ => format!("type {}", types[id]),
@@ -69,21 +67,20 @@ impl Validator<'_> {
         let types = self.types;
         let depth = depth + 1;
         Some(match (&types[id].kind, value) {
-            (TypeKind::Null, Json::Null) | (TypeKind::Boolean, Json::Bool(_)) => true,
-            (TypeKind::Int, _) => value.as_i32().is_some(),
-            (TypeKind::Long, _) => value.as_i64().is_some(),
-            (TypeKind::Float | TypeKind::Double, Json::Number(_)) => true,
-            (
-                TypeKind::String | TypeKind::Bytes(_) | TypeKind::Fixed(..) | TypeKind::Enum(_),
-                Json::String(_),
-            ) => true,
-            (TypeKind::Array(inner), Json::Array(items)) => {
+            (Kind::Null, Json::Null) | (Kind::Boolean, Json::Bool(_)) => true,
+            (Kind::Int, _) => value.as_i32().is_some(),
+            (Kind::Long, _) => value.as_i64().is_some(),
+            (Kind::Float | Kind::Double, Json::Number(_)) => true,
+            (Kind::String | Kind::Bytes(_) | Kind::Fixed(..) | Kind::Enum(_), Json::String(_)) => {
+                true
+            }
+            (Kind::Array(inner), Json::Array(items)) => {
                 self.all_fit(items.iter().map(|item| Some((*inner, item))), depth)?
             }
-            (TypeKind::Map(inner), Json::Object(members)) => {
+            (Kind::Map(inner), Json::Object(members)) => {
                 self.all_fit(members.iter().map(|(_, value)| Some((*inner, value))), depth)?
             }
-            (TypeKind::Record(record), Json::Object(members)) => {
+            (Kind::Record(record), Json::Object(members)) => {
                 let key_steps: usize = members.iter().map(|(key, _)| 1 + key.len() / 64).sum();
                 self.steps_left = self.steps_left.checked_sub(key_steps + record.fields.len())?;
                 let defaults = record.fields.values().map(|field| default_of(types, field));
@@ -96,7 +93,7 @@ impl Validator<'_> {
                 let fields = record.fields.values().zip(values);
                 self.all_fit(fields.map(|(field, value)| Some((field.of_type, value?))), depth)?
             }
-            (TypeKind::Union(branches), _) => {
+            (Kind::Union(branches), _) => {
                 for branch in branches {
                     if self.fits(*branch, value, depth)? {
                         return Some(true);

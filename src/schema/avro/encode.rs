@@ -13,7 +13,7 @@ use super::limits::EXTRA_STEPS_MAX;
 use super::logical::Meaning;
 use super::scalars::{self, JsonAuthor, put_with_length};
 use super::syntax::{Json, ObjectMembers, Unreadable, is_integer, quote, read_value};
-use super::types::{Field, RecordType, Type, TypeId, TypeKind, some_of, tagged_branch};
+use super::types::{Field, Kind, RecordType, Type, TypeId, some_of, tagged_branch};
 use crate::limits::CONVERTED_BYTES_MAX;
 
 /// A step handles so many bytes of a string.
@@ -33,7 +33,7 @@ pub fn from_json(types: &[Type], root: TypeId, json: &[u8]) -> Result<Vec<u8>> {
     let steps_left = 2 * EXTRA_STEPS_MAX + 4 * text.len();
     let mut encoder = Encoder { types, out: Vec::new(), steps_left, is_exhausted: false };
     encoder.value(root, &json, ValuePath { depth: 0, origin: JsonAuthor::User })?;
-    if matches!(types[root].kind, TypeKind::Bytes(Meaning::None)) {
+    if matches!(types[root].kind, Kind::Bytes(Meaning::None)) {
         // Confluent's deserializers expect no length if the whole schema is `bytes`.
         let length_bytes = 1 + encoder.out.iter().take_while(|byte| **byte >= 0x80).count();
         encoder.out.drain(..length_bytes);
@@ -76,18 +76,18 @@ impl Shape {
     }
 
     /// Whether `decode` writes some value of a kind in this shape.
-    pub fn suits(self, kind: &TypeKind) -> bool {
+    pub fn suits(self, kind: &Kind) -> bool {
         match kind {
-            TypeKind::Int | TypeKind::Long => self == Shape::Number,
-            TypeKind::Float | TypeKind::Double => self != Shape::Object,
-            TypeKind::Map(_) | TypeKind::Record(_) | TypeKind::Fixed(_, Meaning::Duration) => {
+            Kind::Int | Kind::Long => self == Shape::Number,
+            Kind::Float | Kind::Double => self != Shape::Object,
+            Kind::Map(_) | Kind::Record(_) | Kind::Fixed(_, Meaning::Duration) => {
                 self == Shape::Object
             }
-            TypeKind::String | TypeKind::Enum(_) | TypeKind::Bytes(_) | TypeKind::Fixed(..) => {
+            Kind::String | Kind::Enum(_) | Kind::Bytes(_) | Kind::Fixed(..) => {
                 self == Shape::String
             }
-            TypeKind::Union(_) => true,
-            TypeKind::Null | TypeKind::Boolean | TypeKind::Array(_) => false,
+            Kind::Union(_) => true,
+            Kind::Null | Kind::Boolean | Kind::Array(_) => false,
         }
     }
 }
@@ -137,14 +137,10 @@ impl Encoder<'_> {
         // A string's attributes are searched for its logical type.
         self.spend(1 + (text + own.attributes.len()) / BYTES_PER_STEP)?;
         match (&own.kind, json) {
-            (TypeKind::Union(branches), _) => self.union(branches, json, place.inside()?).map(drop),
-            (TypeKind::Array(inner), Json::Array(items)) => {
-                self.array(*inner, items, place.inside()?)
-            }
-            (TypeKind::Map(inner), Json::Object(members)) => {
-                self.map(*inner, members, place.inside()?)
-            }
-            (TypeKind::Record(record), Json::Object(members)) => {
+            (Kind::Union(branches), _) => self.union(branches, json, place.inside()?).map(drop),
+            (Kind::Array(inner), Json::Array(items)) => self.array(*inner, items, place.inside()?),
+            (Kind::Map(inner), Json::Object(members)) => self.map(*inner, members, place.inside()?),
+            (Kind::Record(record), Json::Object(members)) => {
                 self.record(own, record, members, place.inside()?)
             }
             _ => scalars::put(&mut self.out, own, json, place.origin),
@@ -323,7 +319,7 @@ impl Encoder<'_> {
 
     fn no_branch<T>(&self, branches: &[TypeId], json: &Json<'_>) -> Result<T> {
         let all = branches.iter().map(|branch| &self.types[*branch]);
-        let mut not_null = all.clone().filter(|branch| !matches!(branch.kind, TypeKind::Null));
+        let mut not_null = all.clone().filter(|branch| !matches!(branch.kind, Kind::Null));
         let expected = match (not_null.next(), not_null.next()) {
             (Some(only), None) if branches.len() == 2 => {
                 format!("null or {}", scalars::expected(only))
@@ -338,31 +334,27 @@ fn key_steps(members: &ObjectMembers<'_>) -> usize {
     members.iter().map(|(key, _)| 1 + key.len() / BYTES_PER_STEP).sum()
 }
 
-fn fit(kind: &TypeKind, json: &Json<'_>) -> Fit {
+fn fit(kind: &Kind, json: &Json<'_>) -> Fit {
     let exact_if = |is_exact| if is_exact { Fit::Exact } else { Fit::Loose };
     match (kind, json) {
-        (TypeKind::Null, Json::Null) | (TypeKind::Boolean, Json::Bool(_)) => Fit::Exact,
-        (TypeKind::Array(_), Json::Array(_)) | (TypeKind::Union(_), _) => Fit::Exact,
-        (TypeKind::Int | TypeKind::Long, Json::Number(_)) => Fit::Exact,
-        (TypeKind::Double, Json::Number(text)) => exact_if(!is_integer(text)),
-        (TypeKind::Float, Json::Number(text)) => exact_if(!is_integer(text) && float_holds(text)),
-        (TypeKind::Bytes(meaning) | TypeKind::Fixed(_, meaning), Json::Number(_)) => {
-            match meaning {
-                Meaning::Decimal { .. } | Meaning::BigDecimal => Fit::Loose,
-                _ => Fit::None,
-            }
-        }
+        (Kind::Null, Json::Null) | (Kind::Boolean, Json::Bool(_)) => Fit::Exact,
+        (Kind::Array(_), Json::Array(_)) | (Kind::Union(_), _) => Fit::Exact,
+        (Kind::Int | Kind::Long, Json::Number(_)) => Fit::Exact,
+        (Kind::Double, Json::Number(text)) => exact_if(!is_integer(text)),
+        (Kind::Float, Json::Number(text)) => exact_if(!is_integer(text) && float_holds(text)),
+        (Kind::Bytes(meaning) | Kind::Fixed(_, meaning), Json::Number(_)) => match meaning {
+            Meaning::Decimal { .. } | Meaning::BigDecimal => Fit::Loose,
+            _ => Fit::None,
+        },
         // A record that lacks some of the names fails, but its error may be the one to report.
-        (TypeKind::Record(record), Json::Object(members)) => {
+        (Kind::Record(record), Json::Object(members)) => {
             exact_if(members.iter().all(|(key, _)| record.fields.contains_key(&**key)))
         }
         (_, Json::Object(_)) if Shape::Object.suits(kind) => Fit::Exact,
         // A default is a string also for a duration.
-        (TypeKind::Fixed(_, Meaning::Duration), Json::String(_)) => Fit::Loose,
+        (Kind::Fixed(_, Meaning::Duration), Json::String(_)) => Fit::Loose,
         // A word such as "cafe" is text, although it could be read as hex.
-        (TypeKind::Bytes(Meaning::None) | TypeKind::Fixed(_, Meaning::None), Json::String(_)) => {
-            Fit::Loose
-        }
+        (Kind::Bytes(Meaning::None) | Kind::Fixed(_, Meaning::None), Json::String(_)) => Fit::Loose,
         (_, Json::String(_)) if Shape::String.suits(kind) => Fit::Exact,
         _ => Fit::None,
     }

@@ -3,9 +3,9 @@
 
 use rustc_hash::FxHashSet;
 
-use super::compare::{Faults, Incompatibility, Stop, TypePair, compare};
+use super::compare::{Fault, Faults, Stop, TypePair, compare};
 use super::syntax::{quote, shorten};
-use super::types::{Type, TypeId, TypeKind, some_of};
+use super::types::{Kind, Type, TypeId, some_of};
 use crate::limits::{COMPARISON_STEPS_MAX, DIFFERENCES_MAX};
 use crate::terms::Difference;
 
@@ -55,7 +55,7 @@ impl Explainer<'_> {
             };
             let path = self.path_of(*fault, *pair, path);
             match *fault {
-                Incompatibility::InField { pair: inner, .. } | Incompatibility::Inside(inner) => {
+                Fault::InField { pair: inner, .. } | Fault::Inside(inner) => {
                     // Fields share the primitive types, but each one is a difference of its own.
                     if self.reader[inner.reader].named.is_none() || explained.insert(inner) {
                         stack.push((inner, path, faults[&inner].iter()));
@@ -68,21 +68,18 @@ impl Explainer<'_> {
     }
 
     /// A path such as `items[].price`, or `labels{}` for the values of a map.
-    fn path_of(&self, fault: Incompatibility, pair: TypePair, outer: &str) -> String {
+    fn path_of(&self, fault: Fault, pair: TypePair, outer: &str) -> String {
         let reader = &self.reader[pair.reader];
         let writer = &self.writer[pair.writer];
         let path = match (fault, &reader.kind, &writer.kind) {
-            (
-                Incompatibility::NoDefault { position } | Incompatibility::InField { position, .. },
-                ..,
-            ) => {
+            (Fault::NoDefault { position } | Fault::InField { position, .. }, ..) => {
                 let dot = if outer.is_empty() { "" } else { "." };
                 format!("{outer}{dot}{}", shorten(field_name(reader, position)))
             }
-            (Incompatibility::Inside(_), TypeKind::Array(_), TypeKind::Array(_)) => {
+            (Fault::Inside(_), Kind::Array(_), Kind::Array(_)) => {
                 format!("{outer}[]")
             }
-            (Incompatibility::Inside(_), TypeKind::Map(_), TypeKind::Map(_)) => {
+            (Fault::Inside(_), Kind::Map(_), Kind::Map(_)) => {
                 format!("{outer}{{}}")
             }
             _ => return outer.into(),
@@ -93,19 +90,19 @@ impl Explainer<'_> {
         }
     }
 
-    fn difference(&self, fault: Incompatibility, pair: TypePair, path: String) -> Difference {
+    fn difference(&self, fault: Fault, pair: TypePair, path: String) -> Difference {
         let reader = &self.reader[pair.reader];
         let writer = &self.writer[pair.writer];
         let place = if path.is_empty() { String::new() } else { format!("in the field {path}, ") };
         let (rule, words) = match (fault, &reader.kind, &writer.kind) {
-            (Incompatibility::NoDefault { .. }, ..) => (
+            (Fault::NoDefault { .. }, ..) => (
                 "READER_FIELD_MISSING_DEFAULT_VALUE",
                 format!(
                     "the reader's field {path} has no default, and the writer's {writer} lacks it: \
                      give the field a default, or an alias if it was renamed"
                 ),
             ),
-            (Incompatibility::Name, ..) => (
+            (Fault::Name, ..) => (
                 "NAME_MISMATCH",
                 format!(
                     "{place}the reader's {reader} has another name than the writer's {writer}: \
@@ -113,18 +110,14 @@ impl Explainer<'_> {
                     quote(&writer.tag())
                 ),
             ),
-            (
-                Incompatibility::Size,
-                TypeKind::Fixed(reader_size, _),
-                TypeKind::Fixed(writer_size, _),
-            ) => (
+            (Fault::Size, Kind::Fixed(reader_size, _), Kind::Fixed(writer_size, _)) => (
                 "FIXED_SIZE_MISMATCH",
                 format!(
                     "{place}the reader's {reader} has {reader_size} bytes, and the writer's has \
                      {writer_size}: keep the size, or add a new field with a default"
                 ),
             ),
-            (Incompatibility::Symbols, TypeKind::Enum(of_reader), TypeKind::Enum(of_writer)) => (
+            (Fault::Symbols, Kind::Enum(of_reader), Kind::Enum(of_writer)) => (
                 "MISSING_ENUM_SYMBOLS",
                 format!(
                     "{place}the reader's {reader} lacks the writer's {}: have these symbols in \
@@ -132,7 +125,7 @@ impl Explainer<'_> {
                     some_of(of_writer.symbols.difference(&of_reader.symbols))
                 ),
             ),
-            (Incompatibility::NoBranch, TypeKind::Union(branches), _) => (
+            (Fault::NoBranch, Kind::Union(branches), _) => (
                 "MISSING_UNION_BRANCH",
                 format!(
                     "{place}the reader's union of {} has no branch for the writer's {writer}: have \
@@ -160,5 +153,5 @@ impl Explainer<'_> {
 }
 
 fn field_name(record: &Type, position: usize) -> &str {
-    if let TypeKind::Record(record) = &record.kind { record.field_name(position) } else { "" }
+    if let Kind::Record(record) = &record.kind { record.field_name(position) } else { "" }
 }

@@ -4,7 +4,7 @@
 //! first use. That can be deeper than the text that was read, where a definition may follow later.
 //! So it also limits that depth, which bounds the recursion of `print`.
 
-use super::types::{Type, TypeId, TypeKind, WrittenField};
+use super::types::{Kind, Type, TypeId, WrittenField};
 use crate::limits::SCHEMA_DEPTH_MAX;
 
 /// Sets `Type::is_empty` and `Record::written`. `roots` has the type of each text, in the order in
@@ -25,11 +25,9 @@ fn visit(types: &mut [Type], is_visited: &mut [bool], id: TypeId, depth: usize) 
         return None;
     }
     let (inner, levels) = match &types[id].kind {
-        TypeKind::Array(inner) | TypeKind::Map(inner) => (vec![*inner], 1),
-        TypeKind::Union(branches) => (branches.clone(), 1),
-        TypeKind::Record(record) => {
-            (record.fields.values().map(|field| field.of_type).collect(), 3)
-        }
+        Kind::Array(inner) | Kind::Map(inner) => (vec![*inner], 1),
+        Kind::Union(branches) => (branches.clone(), 1),
+        Kind::Record(record) => (record.fields.values().map(|field| field.of_type).collect(), 3),
         _ => (Vec::new(), 0),
     };
     for inner in &inner {
@@ -41,11 +39,11 @@ fn visit(types: &mut [Type], is_visited: &mut [bool], id: TypeId, depth: usize) 
     let written = fields.map(|(position, of_type)| WrittenField { position, of_type }).collect();
     let own = &mut types[id];
     own.is_empty = match &mut own.kind {
-        TypeKind::Record(record) => {
+        Kind::Record(record) => {
             record.written = written;
             record.written.is_empty()
         }
-        other => matches!(other, TypeKind::Null | TypeKind::Fixed(0, _)),
+        other => matches!(other, Kind::Null | Kind::Fixed(0, _)),
     };
     Some(())
 }

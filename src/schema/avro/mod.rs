@@ -32,7 +32,7 @@ mod types;
 
 use self::compare::TypePair;
 use self::parse::Parsed;
-use self::types::{Field, FullName, NamedType, Type, TypeId, TypeKind};
+use self::types::{Field, FullName, Kind, Named, Type, TypeId};
 use crate::terms::{Difference, Invalid, Mismatch, Policy, Referenced};
 
 /// A parsed Avro schema. `crate::Schema` explains the methods.
@@ -108,13 +108,12 @@ impl AvroSchema {
         };
         let of_type = |own: &Type| {
             let named = own.named.as_ref().map_or(0, |named| {
-                2 * size_of::<NamedType>()
-                    + named.aliases.len() * (size_of::<FullName>() + PER_ELEMENT)
+                2 * size_of::<Named>() + named.aliases.len() * (size_of::<FullName>() + PER_ELEMENT)
             });
             let inner = match &own.kind {
-                TypeKind::Record(record) => record.fields.values().map(of_field).sum(),
-                TypeKind::Enum(of_enum) => PER_ELEMENT * of_enum.symbols.len(),
-                TypeKind::Union(branches) => size_of_val(&branches[..]),
+                Kind::Record(record) => record.fields.values().map(of_field).sum(),
+                Kind::Enum(of_enum) => PER_ELEMENT * of_enum.symbols.len(),
+                Kind::Union(branches) => size_of_val(&branches[..]),
                 _ => 0,
             };
             size_of::<Type>() + named + inner + PER_ELEMENT * syntax::count_members(&own.attributes)

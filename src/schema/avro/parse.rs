@@ -15,20 +15,20 @@ use super::limits::NAME_BYTES_MAX;
 use super::logical::Meaning;
 use super::syntax::{self, Json, ObjectMembers, Unreadable, quote};
 use super::text::java_number;
-use super::types::{Enum, Field, FullName, NamedType, RecordType, Type, TypeId, TypeKind};
+use super::types::{Enum, Field, FullName, Kind, Named, RecordType, Type, TypeId};
 use crate::limits::{SCHEMA_BYTES_MAX, SCHEMA_DEPTH_MAX, SCHEMA_PARTS_MAX};
 use crate::terms::{Invalid, Referenced};
 
 /// The primitive types. Without attributes, each has its index here as its `TypeId`.
-const PRIMITIVES: [TypeKind; 8] = [
-    TypeKind::Null,
-    TypeKind::Boolean,
-    TypeKind::Int,
-    TypeKind::Long,
-    TypeKind::Float,
-    TypeKind::Double,
-    TypeKind::String,
-    TypeKind::Bytes(Meaning::None),
+const PRIMITIVES: [Kind; 8] = [
+    Kind::Null,
+    Kind::Boolean,
+    Kind::Int,
+    Kind::Long,
+    Kind::Float,
+    Kind::Double,
+    Kind::String,
+    Kind::Bytes(Meaning::None),
 ];
 /// The attributes that Avro defines for types. Where they mean nothing, they are dropped.
 const OF_TYPES: [&str; 10] =
@@ -37,7 +37,7 @@ const OF_FIELDS: [&str; 6] = ["name", "type", "doc", "default", "order", "aliase
 /// The largest array of Java, and so its largest `fixed`.
 const FIXED_BYTES_MAX: i32 = i32::MAX - 8;
 
-type ParseResult<T> = std::result::Result<T, Invalid>;
+type Result<T> = std::result::Result<T, Invalid>;
 
 pub struct Parsed {
     pub types: Vec<Type>,
@@ -66,7 +66,7 @@ struct Parser {
     flaw: Option<Invalid>,
 }
 
-pub fn parse(text: &str, references: &[Referenced<'_>]) -> ParseResult<Parsed> {
+pub fn parse(text: &str, references: &[Referenced<'_>]) -> Result<Parsed> {
     let mut parser = Parser {
         types: PRIMITIVES.map(Type::plain).into(),
         names: IndexMap::new(),
@@ -91,7 +91,7 @@ pub fn parse(text: &str, references: &[Referenced<'_>]) -> ParseResult<Parsed> {
 }
 
 /// Fails unless a stored text is within the limits, so that it can be read again.
-pub fn check_stored(text: &str, referenced_bytes: usize) -> ParseResult<()> {
+pub fn check_stored(text: &str, referenced_bytes: usize) -> Result<()> {
     if text.len() + referenced_bytes > SCHEMA_BYTES_MAX {
         return Err(too_long());
     }
@@ -99,7 +99,7 @@ pub fn check_stored(text: &str, referenced_bytes: usize) -> ParseResult<()> {
 }
 
 impl Parser {
-    fn document(&mut self, text: &str) -> ParseResult<TypeId> {
+    fn document(&mut self, text: &str) -> Result<TypeId> {
         let json = syntax::read_schema(text, &mut self.parts_left).map_err(unreadable)?;
         let known_before = self.names.len();
         let root = self.add(&json, &self.no_namespace.clone())?;
@@ -114,7 +114,7 @@ impl Parser {
     }
 
     /// Adds a type and those that are nested in it. The depth of the JSON bounds the recursion.
-    fn add(&mut self, schema: &Json<'_>, namespace: &Arc<str>) -> ParseResult<TypeId> {
+    fn add(&mut self, schema: &Json<'_>, namespace: &Arc<str>) -> Result<TypeId> {
         match (schema, schema.get("type")) {
             (Json::String(name), _) => self.find(name, namespace),
             (Json::Array(branches), _) => self.union(branches, namespace),
@@ -135,7 +135,7 @@ impl Parser {
     }
 
     /// Finds a type by its name. Its definition may also follow later in the text.
-    fn find(&mut self, text: &str, namespace: &Arc<str>) -> ParseResult<TypeId> {
+    fn find(&mut self, text: &str, namespace: &Arc<str>) -> Result<TypeId> {
         if let Some(id) = primitive(text) {
             return Ok(id);
         }
@@ -171,8 +171,8 @@ impl Parser {
         self.names.entry(name).or_insert_with_key(|name| {
             let name = name.clone();
             let aliases = IndexSet::new();
-            let named = NamedType { name, doc: None, aliases, is_referenced: false };
-            self.types.push(Type { named: Some(named.into()), ..Type::plain(TypeKind::Null) });
+            let named = Named { name, doc: None, aliases, is_referenced: false };
+            self.types.push(Type { named: Some(named.into()), ..Type::plain(Kind::Null) });
             KnownName { id: self.types.len() - 1, is_defined: false, is_complete: false }
         })
     }
@@ -182,28 +182,23 @@ impl Parser {
         self.types.len() - 1
     }
 
-    fn union(&mut self, branches: &[Json<'_>], namespace: &Arc<str>) -> ParseResult<TypeId> {
+    fn union(&mut self, branches: &[Json<'_>], namespace: &Arc<str>) -> Result<TypeId> {
         let branches = branches.iter().map(|branch| self.add(branch, namespace));
-        let branches = branches.collect::<ParseResult<Vec<_>>>()?;
+        let branches = branches.collect::<Result<Vec<_>>>()?;
         if let Some(flaw) = flaw_of_union(branches.iter().map(|branch| &self.types[*branch])) {
             self.note_flaw(|| flaw);
         }
-        Ok(self.push(Type::plain(TypeKind::Union(branches))))
+        Ok(self.push(Type::plain(Kind::Union(branches))))
     }
 
-    fn object(
-        &mut self,
-        word: &str,
-        schema: &Json<'_>,
-        namespace: &Arc<str>,
-    ) -> ParseResult<TypeId> {
+    fn object(&mut self, word: &str, schema: &Json<'_>, namespace: &Arc<str>) -> Result<TypeId> {
         let mut inner =
             |key| self.add(required(schema, key, &format!("an Avro {word}"))?, namespace);
         let kind = match word {
             "record" | "error" | "enum" | "fixed" => return self.define(word, schema, namespace),
-            "array" => TypeKind::Array(inner("items")?),
-            "map" => TypeKind::Map(inner("values")?),
-            "bytes" => TypeKind::Bytes(Meaning::of(schema, None)),
+            "array" => Kind::Array(inner("items")?),
+            "map" => Kind::Map(inner("values")?),
+            "bytes" => Kind::Bytes(Meaning::of(schema, None)),
             _ => match PRIMITIVES.into_iter().find(|kind| kind.word() == word) {
                 Some(kind) => kind,
                 None => return self.find(word, namespace),
@@ -217,12 +212,7 @@ impl Parser {
     }
 
     /// Adds a record, an enum or a fixed type.
-    fn define(
-        &mut self,
-        word: &str,
-        schema: &Json<'_>,
-        namespace: &Arc<str>,
-    ) -> ParseResult<TypeId> {
+    fn define(&mut self, word: &str, schema: &Json<'_>, namespace: &Arc<str>) -> Result<TypeId> {
         let named = self.named(word, schema, namespace)?;
         let owner = format!("the {word} {}", quote(&named.name.local));
         // The name is known before the fields are read, because they may use it.
@@ -252,12 +242,7 @@ impl Parser {
         Ok(id)
     }
 
-    fn named(
-        &mut self,
-        word: &str,
-        schema: &Json<'_>,
-        inside: &Arc<str>,
-    ) -> ParseResult<Box<NamedType>> {
+    fn named(&mut self, word: &str, schema: &Json<'_>, inside: &Arc<str>) -> Result<Box<Named>> {
         let own_namespace = schema.get("namespace").and_then(Json::as_str).map(Arc::from);
         let text = required_text(schema, "name", &format!("an Avro {word}"))?;
         let name = self.full_name(text, own_namespace.as_ref().unwrap_or(inside))?;
@@ -280,15 +265,10 @@ impl Parser {
             self.check_name(&alias.local, "the alias");
             aliases.insert(alias);
         }
-        Ok(Box::new(NamedType {
-            name,
-            doc: doc(schema),
-            aliases,
-            is_referenced: self.is_in_reference,
-        }))
+        Ok(Box::new(Named { name, doc: doc(schema), aliases, is_referenced: self.is_in_reference }))
     }
 
-    fn symbols(&mut self, schema: &Json<'_>, owner: &str) -> ParseResult<TypeKind> {
+    fn symbols(&mut self, schema: &Json<'_>, owner: &str) -> Result<Kind> {
         let mut symbols = IndexSet::new();
         for symbol in required_array(schema, "symbols", owner)? {
             let described = || format!("{owner} has the symbol {}", symbol.describe());
@@ -305,7 +285,7 @@ impl Parser {
                 format!("{owner} has the default {}: use one of its symbols", quote(other))
             });
         }
-        Ok(TypeKind::Enum(Box::new(Enum { symbols, default })))
+        Ok(Kind::Enum(Box::new(Enum { symbols, default })))
     }
 
     fn record(
@@ -314,7 +294,7 @@ impl Parser {
         schema: &Json<'_>,
         namespace: &Arc<str>,
         owner: &str,
-    ) -> ParseResult<TypeKind> {
+    ) -> Result<Kind> {
         let listed = required_array(schema, "fields", owner)?;
         let mut fields = IndexMap::with_capacity(listed.len().min(SCHEMA_PARTS_MAX));
         let a_field = format!("a field of {owner}");
@@ -329,7 +309,7 @@ impl Parser {
                 return Err(Invalid(format!("{owner} has two fields {}: rename one", quote(name))));
             }
         }
-        Ok(TypeKind::Record(Box::new(RecordType { is_error, fields, written: Vec::new() })))
+        Ok(Kind::Record(Box::new(RecordType { is_error, fields, written: Vec::new() })))
     }
 
     fn field(&mut self, name: &str, of_type: TypeId, field: &Json<'_>) -> Field {
@@ -350,7 +330,7 @@ impl Parser {
             known.filter(|word| *word != "ascending")
         });
         // JSON has no NaN, so the default of a float may be a string.
-        let is_float = matches!(self.types[of_type].kind, TypeKind::Float | TypeKind::Double);
+        let is_float = matches!(self.types[of_type].kind, Kind::Float | Kind::Double);
         let default = field.get("default").map(|default| {
             let number = default.as_str().filter(|_| is_float).and_then(java_double);
             number.map_or_else(|| default.to_static(), java_number)
@@ -373,7 +353,7 @@ impl Parser {
         })
     }
 
-    fn full_name(&mut self, text: &str, namespace: &Arc<str>) -> ParseResult<FullName> {
+    fn full_name(&mut self, text: &str, namespace: &Arc<str>) -> Result<FullName> {
         let name = FullName::new(text, namespace);
         if name.namespace.len().max(name.local.len()) > NAME_BYTES_MAX {
             return Err(Invalid(format!(
@@ -424,7 +404,7 @@ fn is_valid_name(name: &str) -> bool {
 fn flaw_of_union<'a>(branches: impl Iterator<Item = &'a Type>) -> Option<String> {
     let mut seen = HashSet::new();
     for branch in branches {
-        if matches!(branch.kind, TypeKind::Union(_)) {
+        if matches!(branch.kind, Kind::Union(_)) {
             return Some("a union has a union as a branch: list all branches in one".into());
         }
         let tag = match branch.name() {
@@ -441,10 +421,10 @@ fn flaw_of_union<'a>(branches: impl Iterator<Item = &'a Type>) -> Option<String>
     None
 }
 
-fn fixed(schema: &Json<'_>, owner: &str) -> ParseResult<TypeKind> {
+fn fixed(schema: &Json<'_>, owner: &str) -> Result<Kind> {
     match required(schema, "size", owner)?.as_i32() {
         Some(size @ 0..=FIXED_BYTES_MAX) => {
-            Ok(TypeKind::Fixed(size as usize, Meaning::of(schema, Some(size as usize))))
+            Ok(Kind::Fixed(size as usize, Meaning::of(schema, Some(size as usize))))
         }
         _ => Err(Invalid(format!("the size of {owner} isn't valid: write a number of bytes"))),
     }
@@ -460,14 +440,15 @@ fn are_equal(types: &[Type], first: &Type, second: &Type) -> bool {
             || first.named.is_none() && second.named.is_none() && are_equal(types, first, second)
     };
     let is_same_kind = match (&first.kind, &second.kind) {
-        (TypeKind::Fixed(one, _), TypeKind::Fixed(other, _)) => one == other,
-        (TypeKind::Enum(one), TypeKind::Enum(other)) => one.symbols.iter().eq(&other.symbols),
-        (TypeKind::Array(one), TypeKind::Array(other))
-        | (TypeKind::Map(one), TypeKind::Map(other)) => same(one, other),
-        (TypeKind::Union(one), TypeKind::Union(other)) => {
+        (Kind::Fixed(one, _), Kind::Fixed(other, _)) => one == other,
+        (Kind::Enum(one), Kind::Enum(other)) => one.symbols.iter().eq(&other.symbols),
+        (Kind::Array(one), Kind::Array(other)) | (Kind::Map(one), Kind::Map(other)) => {
+            same(one, other)
+        }
+        (Kind::Union(one), Kind::Union(other)) => {
             one.len() == other.len() && one.iter().zip(other).all(|(one, other)| same(one, other))
         }
-        (TypeKind::Record(one), TypeKind::Record(other)) => {
+        (Kind::Record(one), Kind::Record(other)) => {
             one.fields.keys().eq(other.fields.keys())
                 && one.fields.values().zip(other.fields.values()).all(|(one, other)| {
                     same(&one.of_type, &other.of_type)
@@ -507,16 +488,16 @@ fn java_double(text: &str) -> Option<f64> {
     number.parse().ok().filter(|_| number.contains(|letter: char| letter.is_ascii_digit()))
 }
 
-fn required<'a>(schema: &'a Json<'a>, key: &str, owner: &str) -> ParseResult<&'a Json<'a>> {
+fn required<'a>(schema: &'a Json<'a>, key: &str, owner: &str) -> Result<&'a Json<'a>> {
     schema.get(key).ok_or_else(|| Invalid(format!("{owner} has no \"{key}\": add it")))
 }
 
-fn required_text<'a>(schema: &'a Json<'a>, key: &str, owner: &str) -> ParseResult<&'a str> {
+fn required_text<'a>(schema: &'a Json<'a>, key: &str, owner: &str) -> Result<&'a str> {
     let text = required(schema, key, owner)?.as_str();
     text.ok_or_else(|| Invalid(format!("the \"{key}\" of {owner} isn't valid: write a string")))
 }
 
-fn required_array<'a>(schema: &'a Json<'a>, key: &str, owner: &str) -> ParseResult<&'a [Json<'a>]> {
+fn required_array<'a>(schema: &'a Json<'a>, key: &str, owner: &str) -> Result<&'a [Json<'a>]> {
     let items = required(schema, key, owner)?.as_array();
     items.ok_or_else(|| Invalid(format!("the \"{key}\" of {owner} aren't valid: write an array")))
 }

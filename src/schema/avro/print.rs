@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use super::syntax::{Json, ObjectMembers};
 use super::text::java_number;
-use super::types::{Field, FullName, NamedType, Type, TypeId, TypeKind};
+use super::types::{Field, FullName, Kind, Named, Type, TypeId};
 
 pub fn to_tree(types: &[Type], root: TypeId, normalize: bool) -> Json<'_> {
     Printer { types, is_defined: vec![false; types.len()], normalize }.of_type(root, "")
@@ -33,14 +33,14 @@ impl<'a> Printer<'a> {
                 self.is_defined[id] = true;
                 return self.definition(own, named, namespace);
             }
-            (_, TypeKind::Union(branches)) => {
+            (_, Kind::Union(branches)) => {
                 let branches = branches.iter().map(|branch| self.of_type(*branch, namespace));
                 return Json::Array(branches.collect());
             }
-            (_, TypeKind::Array(items)) => {
+            (_, Kind::Array(items)) => {
                 members.push(("items".into(), self.of_type(*items, namespace)))
             }
-            (_, TypeKind::Map(values)) => {
+            (_, Kind::Map(values)) => {
                 members.push(("values".into(), self.of_type(*values, namespace)));
             }
             _ if own.attributes.is_empty() => return Json::String(own.kind.word().into()),
@@ -50,9 +50,9 @@ impl<'a> Printer<'a> {
         Json::Object(members)
     }
 
-    fn definition(&mut self, own: &'a Type, named: &'a NamedType, inside: &str) -> Json<'a> {
+    fn definition(&mut self, own: &'a Type, named: &'a Named, inside: &str) -> Json<'a> {
         let FullName { namespace, local } = &named.name;
-        let is_error = matches!(&own.kind, TypeKind::Record(record) if record.is_error);
+        let is_error = matches!(&own.kind, Kind::Record(record) if record.is_error);
         let word = if is_error { "error" } else { own.kind.word() };
         let mut members = vec![member("type", word), member("name", local)];
         if **namespace != *inside {
@@ -61,16 +61,16 @@ impl<'a> Printer<'a> {
         let doc = named.doc.as_ref().filter(|doc| !(self.normalize && doc.is_empty()));
         members.extend(doc.map(|doc| member("doc", doc)));
         match &own.kind {
-            TypeKind::Record(record) => {
+            Kind::Record(record) => {
                 let fields = record.fields.iter();
                 let fields = fields.map(|(name, field)| self.field(name, field, namespace));
                 members.push(("fields".into(), Json::Array(fields.collect())));
             }
-            TypeKind::Enum(of_enum) => {
+            Kind::Enum(of_enum) => {
                 members.push(strings("symbols", of_enum.symbols.iter().map(Cow::from)));
                 members.extend(of_enum.default.as_ref().map(|symbol| member("default", symbol)));
             }
-            TypeKind::Fixed(size, _) => {
+            Kind::Fixed(size, _) => {
                 members.push(("size".into(), Json::Number(size.to_string().into())));
             }
             _ => {}
@@ -121,22 +121,22 @@ impl<'a> Printer<'a> {
     /// The depth of the default bounds this recursion.
     fn normalize_floats(&self, id: TypeId, default: &mut Json<'static>) {
         let kind = match &self.types[id].kind {
-            TypeKind::Union(branches) if !branches.is_empty() => &self.types[branches[0]].kind,
+            Kind::Union(branches) if !branches.is_empty() => &self.types[branches[0]].kind,
             other => other,
         };
         match (kind, &mut *default) {
-            (TypeKind::Float | TypeKind::Double, Json::Number(text)) => {
+            (Kind::Float | Kind::Double, Json::Number(text)) => {
                 let Ok(double) = text.parse::<f64>() else { return };
-                let is_float = matches!(kind, TypeKind::Float) && (double as f32).is_finite();
+                let is_float = matches!(kind, Kind::Float) && (double as f32).is_finite();
                 *default = if is_float { java_number(double as f32) } else { java_number(double) };
             }
-            (TypeKind::Array(inner), Json::Array(items)) => {
+            (Kind::Array(inner), Json::Array(items)) => {
                 items.iter_mut().for_each(|item| self.normalize_floats(*inner, item));
             }
-            (TypeKind::Map(inner), Json::Object(members)) => {
+            (Kind::Map(inner), Json::Object(members)) => {
                 members.iter_mut().for_each(|(_, value)| self.normalize_floats(*inner, value));
             }
-            (TypeKind::Record(record), Json::Object(members)) => {
+            (Kind::Record(record), Json::Object(members)) => {
                 for (key, value) in members {
                     if let Some(field) = record.fields.get(&**key) {
                         self.normalize_floats(field.of_type, value);

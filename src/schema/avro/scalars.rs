@@ -7,7 +7,7 @@ use super::input::{Result, mismatch};
 use super::limits::DECIMAL_BYTES_MAX;
 use super::logical::{DURATION_PARTS, Decimal, Meaning, from_hex};
 use super::syntax::{Json, quote, shorten};
-use super::types::{Type, TypeKind, some_of};
+use super::types::{Kind, Type, some_of};
 
 /// Who wrote a piece of JSON.
 #[derive(Clone, Copy, PartialEq)]
@@ -23,38 +23,36 @@ pub enum JsonAuthor {
 pub fn put(out: &mut Vec<u8>, own: &Type, json: &Json<'_>, origin: JsonAuthor) -> Result<()> {
     let wrong = || mismatch(format!("expected {}, and found {}", expected(own), json.describe()));
     match (&own.kind, json) {
-        (TypeKind::Null, Json::Null) => {}
-        (TypeKind::Boolean, Json::Bool(value)) => out.push(u8::from(*value)),
-        (TypeKind::Int, _) => {
+        (Kind::Null, Json::Null) => {}
+        (Kind::Boolean, Json::Bool(value)) => out.push(u8::from(*value)),
+        (Kind::Int, _) => {
             return json.as_i32().map_or_else(wrong, |int| put_long(out, int.into()));
         }
-        (TypeKind::Long, _) => return json.as_i64().map_or_else(wrong, |long| put_long(out, long)),
-        (TypeKind::Float, _) => match float::<f32>(json) {
+        (Kind::Long, _) => return json.as_i64().map_or_else(wrong, |long| put_long(out, long)),
+        (Kind::Float, _) => match float::<f32>(json) {
             Some(number) => out.extend(number.to_le_bytes()),
             None => return wrong(),
         },
-        (TypeKind::Double, _) => match float::<f64>(json) {
+        (Kind::Double, _) => match float::<f64>(json) {
             Some(number) => out.extend(number.to_le_bytes()),
             None => return wrong(),
         },
-        (TypeKind::String, Json::String(text)) => {
+        (Kind::String, Json::String(text)) => {
             // Consumers convert such a string, and fail if they can't.
             if origin == JsonAuthor::User && is_uuid(own) && uuid(text).is_none() {
                 return wrong();
             }
             put_with_length(out, text.as_bytes());
         }
-        (TypeKind::Enum(of_enum), Json::String(text)) => {
-            match of_enum.symbols.get_index_of(&**text) {
-                Some(index) => put_signed(out, index as i64),
-                None => return wrong(),
-            }
-        }
-        (TypeKind::Bytes(meaning), _) => match bytes(json, *meaning, None, origin)? {
+        (Kind::Enum(of_enum), Json::String(text)) => match of_enum.symbols.get_index_of(&**text) {
+            Some(index) => put_signed(out, index as i64),
+            None => return wrong(),
+        },
+        (Kind::Bytes(meaning), _) => match bytes(json, *meaning, None, origin)? {
             Some(bytes) => put_with_length(out, &bytes),
             None => return wrong(),
         },
-        (TypeKind::Fixed(size, meaning), _) => match bytes(json, *meaning, Some(*size), origin)? {
+        (Kind::Fixed(size, meaning), _) => match bytes(json, *meaning, Some(*size), origin)? {
             Some(bytes) if bytes.len() == *size => out.extend(bytes),
             _ => return wrong(),
         },
@@ -157,23 +155,23 @@ pub fn expected(own: &Type) -> String {
         None => format!("a whole number of {bits} bits"),
     };
     match &own.kind {
-        TypeKind::Null => "null".into(),
-        TypeKind::Boolean => "true or false".into(),
-        TypeKind::Int => whole(32),
-        TypeKind::Long => whole(64),
-        TypeKind::Float | TypeKind::Double => format!("a number that fits a {own}"),
-        TypeKind::String if is_uuid(own) => UUID.into(),
-        TypeKind::String => "a string".into(),
-        TypeKind::Enum(of_enum) => format!("one of {}", some_of(of_enum.symbols.iter())),
-        TypeKind::Bytes(meaning) | TypeKind::Fixed(_, meaning) => match (meaning, &own.kind) {
-            (Meaning::None, TypeKind::Fixed(size, _)) => format!("{size} bytes as a string in hex"),
+        Kind::Null => "null".into(),
+        Kind::Boolean => "true or false".into(),
+        Kind::Int => whole(32),
+        Kind::Long => whole(64),
+        Kind::Float | Kind::Double => format!("a number that fits a {own}"),
+        Kind::String if is_uuid(own) => UUID.into(),
+        Kind::String => "a string".into(),
+        Kind::Enum(of_enum) => format!("one of {}", some_of(of_enum.symbols.iter())),
+        Kind::Bytes(meaning) | Kind::Fixed(_, meaning) => match (meaning, &own.kind) {
+            (Meaning::None, Kind::Fixed(size, _)) => format!("{size} bytes as a string in hex"),
             (Meaning::None, _) => "bytes as a string in hex, such as \"00ff\"".into(),
             (Meaning::Uuid, _) => UUID.into(),
             (Meaning::Duration, _) => "an object with months, days and milliseconds".into(),
             _ => "a decimal such as \"12.50\"".into(),
         },
-        TypeKind::Array(_) => "an array".into(),
-        TypeKind::Map(_) | TypeKind::Record(_) => "an object".into(),
-        TypeKind::Union(_) => "a value of a union".into(),
+        Kind::Array(_) => "an array".into(),
+        Kind::Map(_) | Kind::Record(_) => "an object".into(),
+        Kind::Union(_) => "a value of a union".into(),
     }
 }

@@ -13,16 +13,16 @@ use super::syntax::{Json, ObjectMembers, shorten};
 pub type TypeId = usize;
 
 pub struct Type {
-    pub kind: TypeKind,
+    pub kind: Kind,
     /// What only a record, an enum and a fixed type have.
-    pub named: Option<Box<NamedType>>,
+    pub named: Option<Box<Named>>,
     /// The attributes that Avro doesn't define, and those of logical types.
     pub attributes: ObjectMembers<'static>,
     /// Whether a value takes no bytes, like null or a record of nulls.
     pub is_empty: bool,
 }
 
-pub enum TypeKind {
+pub enum Kind {
     Null,
     Boolean,
     Int,
@@ -39,7 +39,7 @@ pub enum TypeKind {
     Record(Box<RecordType>),
 }
 
-pub struct NamedType {
+pub struct Named {
     pub name: FullName,
     pub doc: Option<String>,
     pub aliases: IndexSet<FullName>,
@@ -91,30 +91,30 @@ impl RecordType {
     }
 }
 
-impl TypeKind {
+impl Kind {
     /// The kind's word in a schema.
     pub fn word(&self) -> &'static str {
         match self {
-            TypeKind::Null => "null",
-            TypeKind::Boolean => "boolean",
-            TypeKind::Int => "int",
-            TypeKind::Long => "long",
-            TypeKind::Float => "float",
-            TypeKind::Double => "double",
-            TypeKind::String => "string",
-            TypeKind::Bytes(_) => "bytes",
-            TypeKind::Fixed(..) => "fixed",
-            TypeKind::Enum(_) => "enum",
-            TypeKind::Array(_) => "array",
-            TypeKind::Map(_) => "map",
-            TypeKind::Union(_) => "union",
-            TypeKind::Record(_) => "record",
+            Kind::Null => "null",
+            Kind::Boolean => "boolean",
+            Kind::Int => "int",
+            Kind::Long => "long",
+            Kind::Float => "float",
+            Kind::Double => "double",
+            Kind::String => "string",
+            Kind::Bytes(_) => "bytes",
+            Kind::Fixed(..) => "fixed",
+            Kind::Enum(_) => "enum",
+            Kind::Array(_) => "array",
+            Kind::Map(_) => "map",
+            Kind::Union(_) => "union",
+            Kind::Record(_) => "record",
         }
     }
 }
 
 impl Type {
-    pub fn plain(kind: TypeKind) -> Type {
+    pub fn plain(kind: Kind) -> Type {
         Type { kind, named: None, attributes: Vec::new(), is_empty: false }
     }
 

@@ -1,7 +1,7 @@
 //! Follows the chains of subschemas that apply to the same value. They read no input, so only the
 //! schema can end them.
 
-use super::graph::{Graph, Id, Subschema};
+use super::graph::{Graph, Id, Node};
 use super::kinds::Kinds;
 use super::limits::{CHAIN_MAX, UNEVALUATED_MAX};
 use crate::terms::Invalid;
@@ -55,7 +55,7 @@ fn follow(
     id: Id,
     depth: usize,
 ) -> Result<Size, Invalid> {
-    let too_long = |node: &Subschema| {
+    let too_long = |node: &Node| {
         Invalid(format!(
             "more than {CHAIN_MAX} subschemas lead to each other at {}, by $ref, allOf and the \
              like: make the chain shorter",
@@ -96,7 +96,7 @@ fn follow(
 }
 
 /// The types that a node's values can have, given those of its subschemas.
-fn kinds(nodes: &[Subschema], node: &Subschema) -> Kinds {
+fn kinds(nodes: &[Node], node: &Node) -> Kinds {
     let mut kinds = node.all_of.iter().fold(node.asserts.types, |all, id| all & nodes[*id].kinds);
     if let Some(values) = &node.asserts.values {
         kinds = kinds & values.values().map(Kinds::of).collect();

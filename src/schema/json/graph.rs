@@ -22,13 +22,13 @@ pub const SIZES: [(&str, &str, Kinds); 3] = [
 ];
 
 pub struct Graph {
-    pub nodes: Vec<Subschema>,
+    pub nodes: Vec<Node>,
     pub patterns: BTreeMap<String, Pattern>,
 }
 
 /// A subschema.
 #[derive(Default)]
-pub struct Subschema {
+pub struct Node {
     /// Where it is written, for messages.
     pub path: String,
     pub asserts: Asserts,
@@ -132,13 +132,13 @@ impl Graph {
 
     /// About the memory that the graph takes, with the validator that is made of it.
     pub fn bytes(&self) -> usize {
-        let of_node = |node: &Subschema| 2500 + node.path.len() + 24 * node.weight() as usize;
+        let of_node = |node: &Node| 2500 + node.path.len() + 24 * node.weight() as usize;
         let nodes: usize = self.nodes.iter().map(of_node).sum();
         nodes + self.patterns.values().map(Pattern::bytes).sum::<usize>()
     }
 }
 
-impl Subschema {
+impl Node {
     /// Whether it allows every value, because it says nothing.
     pub fn is_empty(&self) -> bool {
         self.asserts == Asserts::default() && self.edges().next().is_none()

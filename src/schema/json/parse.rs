@@ -8,7 +8,7 @@ use jsonschema::Draft;
 use serde_json::Value;
 
 use super::chains;
-use super::graph::{Graph, Id, Subschema};
+use super::graph::{Graph, Id, Node};
 use super::keywords::{Keywords, names};
 use super::kinds::Kinds;
 use super::limits::{PATTERN_STATES_MAX, SCOPES_MAX, VALUES_MAX, WEIGHT_MAX};
@@ -84,13 +84,13 @@ impl<'a> Builder<'_, 'a> {
         if let Some(id) = self.ids.get(&key) {
             return Ok(*id);
         }
-        let id = self.add(Subschema::default())?;
+        let id = self.add(Node::default())?;
         self.ids.insert(key, id);
         self.unread.push(Unread { id, spot, scope });
         Ok(id)
     }
 
-    fn add(&mut self, node: Subschema) -> Result<Id, Invalid> {
+    fn add(&mut self, node: Node) -> Result<Id, Invalid> {
         if self.graph.nodes.len() == SCHEMA_PARTS_MAX {
             return Err(Invalid(format!(
                 "the schema has more than {SCHEMA_PARTS_MAX} subschemas: split it"
@@ -123,8 +123,8 @@ impl<'a> Builder<'_, 'a> {
         Ok(scope)
     }
 
-    fn node(&mut self, spot: &Spot<'a>, scope: ScopeIndex) -> Result<Subschema, Invalid> {
-        let mut node = Subschema { path: spot.path.clone(), ..Subschema::default() };
+    fn node(&mut self, spot: &Spot<'a>, scope: ScopeIndex) -> Result<Node, Invalid> {
+        let mut node = Node { path: spot.path.clone(), ..Node::default() };
         match spot.value {
             Value::Bool(true) => return Ok(node),
             Value::Bool(false) => {
@@ -189,7 +189,7 @@ impl<'a> Builder<'_, 'a> {
 
     fn read_in_place(
         &mut self,
-        node: &mut Subschema,
+        node: &mut Node,
         keywords: &Keywords<'_, 'a>,
         scope: ScopeIndex,
     ) -> Result<(), Invalid> {
@@ -210,18 +210,14 @@ impl<'a> Builder<'_, 'a> {
                 let path = spot.path.clone();
                 let mut id = match names(spot.value) {
                     Some(required) => {
-                        let mut list = Subschema { path: path.clone(), ..Subschema::default() };
+                        let mut list = Node { path: path.clone(), ..Node::default() };
                         list.asserts.required = required;
                         self.add(list)?
                     }
                     None => self.id_of(spot, scope)?,
                 };
                 if let Some(&other) = node.dependent.get(name) {
-                    id = self.add(Subschema {
-                        path,
-                        all_of: vec![other, id],
-                        ..Subschema::default()
-                    })?;
+                    id = self.add(Node { path, all_of: vec![other, id], ..Node::default() })?;
                 }
                 node.dependent.insert(name.into(), id);
             }
@@ -231,7 +227,7 @@ impl<'a> Builder<'_, 'a> {
 
     fn read_properties(
         &mut self,
-        node: &mut Subschema,
+        node: &mut Node,
         keywords: &Keywords<'_, 'a>,
         scope: ScopeIndex,
     ) -> Result<(), Invalid> {
@@ -252,7 +248,7 @@ impl<'a> Builder<'_, 'a> {
 
     fn read_items(
         &mut self,
-        node: &mut Subschema,
+        node: &mut Node,
         keywords: &Keywords<'_, 'a>,
         scope: ScopeIndex,
     ) -> Result<(), Invalid> {

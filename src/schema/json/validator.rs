@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use jsonschema::{Draft, Keyword, PatternOptions, ValidationError};
 use serde_json::{Map, Value, json};
 
-use super::graph::{Edge, Graph, Id, KeywordPlace, SIZES, Subschema};
+use super::graph::{Edge, Graph, Id, KeywordPlace, Node, SIZES};
 use super::kinds::Kinds;
 use super::limits::PATTERN_CACHE_BYTES;
 use super::meter::{Cost, Stop, UniqueItems, metered};
@@ -168,7 +168,7 @@ fn definition(graph: &Graph, id: Id) -> Value {
     definition.into()
 }
 
-fn asserts(graph: &Graph, node: &Subschema) -> Value {
+fn asserts(graph: &Graph, node: &Node) -> Value {
     let asserts = &node.asserts;
     let mut own = json!({});
     if asserts.types != Kinds::ALL {

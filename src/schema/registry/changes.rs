@@ -2,10 +2,10 @@
 
 use super::limits::{REGISTRY_BATCH_BYTES_MAX, REGISTRY_BYTES_MAX, REGISTRY_ENTRIES_MAX};
 use super::queries::{Deleted, Which};
-use super::records::{Floor, RecordKey, RecordToAppend};
-use super::refusal::{Code, RegistryRefusal};
+use super::records::{Floor, Key, RecordToAppend};
+use super::refusal::{Code, Refusal};
 use super::settings::{Config, Mode};
-use super::state::{RegistryState, Version};
+use super::state::{State, Version};
 use super::subject;
 
 /// A decision. It only holds if its records are appended at `end`, as one batch.
@@ -36,7 +36,7 @@ pub struct Lineage {
 /// About the bytes of a record in a batch, beside its key and its value.
 const RECORD_OVERHEAD_BYTES: usize = 16;
 
-impl RegistryState {
+impl State {
     /// Deletes one version, and returns its number.
     pub fn delete_version(
         &self,
@@ -44,7 +44,7 @@ impl RegistryState {
         which: Which,
         deletion: Deletion,
         lineage: &Lineage,
-    ) -> Result<RegistryChange<i32>, RegistryRefusal> {
+    ) -> Result<RegistryChange<i32>, Refusal> {
         let is_latest_live = which == Which::Latest && deletion == Deletion::Soft;
         let deleted = if is_latest_live { Deleted::Hidden } else { Deleted::Included };
         let version = self.version(subject, which, deleted)?;
@@ -64,7 +64,7 @@ impl RegistryState {
         subject: &str,
         deletion: Deletion,
         lineage: &Lineage,
-    ) -> Result<RegistryChange<Vec<i32>>, RegistryRefusal> {
+    ) -> Result<RegistryChange<Vec<i32>>, Refusal> {
         let all = self.versions(subject, Deleted::Included)?;
         let live = Vec::from_iter(all.iter().filter(|version| !version.is_deleted).cloned());
         let versions = match (deletion, live.is_empty()) {
@@ -91,7 +91,7 @@ impl RegistryState {
         scope: &str,
         config: Config,
         lineage: &Lineage,
-    ) -> Result<RegistryChange<Config>, RegistryRefusal> {
+    ) -> Result<RegistryChange<Config>, Refusal> {
         self.check_writable(scope)?;
         let old = self.configs.get(scope);
         if old.is_none() {
@@ -108,16 +108,13 @@ impl RegistryState {
         &self,
         scope: &str,
         lineage: &Lineage,
-    ) -> Result<RegistryChange<Config>, RegistryRefusal> {
+    ) -> Result<RegistryChange<Config>, Refusal> {
         self.check_writable(scope)?;
         match self.configs.get(scope) {
-            Some(old) => self.change(
-                self.tombstones(RecordKey::Config(scope.into())),
-                old.clone(),
-                0,
-                lineage,
-            ),
-            None if subject::topic_of(scope).is_some() => Err(RegistryRefusal::no_subject(scope)),
+            Some(old) => {
+                self.change(self.tombstones(Key::Config(scope.into())), old.clone(), 0, lineage)
+            }
+            None if subject::topic_of(scope).is_some() => Err(Refusal::no_subject(scope)),
             None => self.change(Vec::new(), self.config(scope), 0, lineage),
         }
     }
@@ -130,7 +127,7 @@ impl RegistryState {
         mode: Mode,
         force: bool,
         lineage: &Lineage,
-    ) -> Result<RegistryChange<Option<Mode>>, RegistryRefusal> {
+    ) -> Result<RegistryChange<Option<Mode>>, Refusal> {
         let old = self.modes.get(scope).copied();
         if old.is_none() {
             subject::check(scope).and_then(|()| self.check_room(0))?;
@@ -150,12 +147,10 @@ impl RegistryState {
         &self,
         scope: &str,
         lineage: &Lineage,
-    ) -> Result<RegistryChange<Mode>, RegistryRefusal> {
+    ) -> Result<RegistryChange<Mode>, Refusal> {
         match self.modes.get(scope) {
-            Some(old) => {
-                self.change(self.tombstones(RecordKey::Mode(scope.into())), *old, 0, lineage)
-            }
-            None if subject::topic_of(scope).is_some() => Err(RegistryRefusal::no_subject(scope)),
+            Some(old) => self.change(self.tombstones(Key::Mode(scope.into())), *old, 0, lineage),
+            None if subject::topic_of(scope).is_some() => Err(Refusal::no_subject(scope)),
             None => self.change(Vec::new(), self.mode(scope), 0, lineage),
         }
     }
@@ -167,7 +162,7 @@ impl RegistryState {
         deletion: Deletion,
         outcome: T,
         lineage: &Lineage,
-    ) -> Result<RegistryChange<T>, RegistryRefusal> {
+    ) -> Result<RegistryChange<T>, Refusal> {
         let subject = &*versions[0].subject;
         self.check_writable(subject)?;
         self.check_unreferenced(versions, deletion)?;
@@ -186,30 +181,25 @@ impl RegistryState {
             }
             (Deletion::Permanent, _) => {
                 for version in versions {
-                    records
-                        .extend(self.tombstones(RecordKey::Schema(subject.into(), version.number)));
+                    records.extend(self.tombstones(Key::Schema(subject.into(), version.number)));
                     highest_id = highest_id.max(version.stored.id);
                 }
                 if is_whole {
-                    records.extend(self.tombstones(RecordKey::DeleteSubject(subject.into())));
+                    records.extend(self.tombstones(Key::DeleteSubject(subject.into())));
                 }
             }
         }
         if is_whole && self.configs.contains_key(subject) {
-            records.extend(self.tombstones(RecordKey::Config(subject.into())));
+            records.extend(self.tombstones(Key::Config(subject.into())));
         }
         if is_whole && self.modes.contains_key(subject) {
-            records.extend(self.tombstones(RecordKey::Mode(subject.into())));
+            records.extend(self.tombstones(Key::Mode(subject.into())));
         }
         self.change(records, outcome, highest_id, lineage)
     }
 
     /// The id of a hidden version still resolves, so that version needs its references.
-    fn check_unreferenced(
-        &self,
-        versions: &[Version],
-        deletion: Deletion,
-    ) -> Result<(), RegistryRefusal> {
+    fn check_unreferenced(&self, versions: &[Version], deletion: Deletion) -> Result<(), Refusal> {
         let goes_too = |user: &Version| {
             user.subject == versions[0].subject
                 && versions.binary_search_by_key(&user.number, |version| version.number).is_ok()
@@ -228,7 +218,7 @@ impl RegistryState {
         )))
     }
 
-    pub(super) fn check_writable(&self, scope: &str) -> Result<(), RegistryRefusal> {
+    pub(super) fn check_writable(&self, scope: &str) -> Result<(), Refusal> {
         if !matches!(self.mode(scope), Mode::ReadOnly | Mode::ReadOnlyOverride) {
             return Ok(());
         }
@@ -239,7 +229,7 @@ impl RegistryState {
     }
 
     /// Refuses one more entry with these bytes, if the registry is full.
-    pub(super) fn check_room(&self, bytes: usize) -> Result<(), RegistryRefusal> {
+    pub(super) fn check_room(&self, bytes: usize) -> Result<(), Refusal> {
         let entries = self.versions + self.configs.len() + self.modes.len();
         if entries < REGISTRY_ENTRIES_MAX && self.bytes + bytes <= REGISTRY_BYTES_MAX {
             return Ok(());
@@ -268,7 +258,7 @@ impl RegistryState {
         outcome: T,
         removed_id: u32,
         lineage: &Lineage,
-    ) -> Result<RegistryChange<T>, RegistryRefusal> {
+    ) -> Result<RegistryChange<T>, Refusal> {
         let mut floor = self.floor_in(lineage);
         floor.highest_id = floor.highest_id.max(removed_id);
         if !records.is_empty() && floor != self.floor {

@@ -49,7 +49,7 @@ pub struct Content {
 
 /// A schema with its id. All versions with this id share it.
 #[derive(Debug)]
-pub struct StoredSchema {
+pub struct Stored {
     pub id: u32,
     pub guid: Guid,
     pub content: Content,
@@ -119,11 +119,11 @@ impl Document {
     }
 }
 
-impl StoredSchema {
-    pub(super) fn new(id: u32, guid: Guid, content: Content) -> StoredSchema {
+impl Stored {
+    pub(super) fn new(id: u32, guid: Guid, content: Content) -> Stored {
         static SERIALS: AtomicU64 = AtomicU64::new(0);
         let serial = SERIALS.fetch_add(1, Ordering::Relaxed);
-        StoredSchema { id, guid, content, serial, digests: OnceLock::new() }
+        Stored { id, guid, content, serial, digests: OnceLock::new() }
     }
 
     /// The fields of a response, without those of a version.

@@ -10,7 +10,7 @@ use std::sync::{Arc, PoisonError};
 use aws_lc_rs::digest::{SHA256, digest};
 
 use super::Registry;
-use super::content::{Content, StoredSchema};
+use super::content::{Content, Stored};
 use super::limits::REGISTRY_INDEX_STEP_BYTES;
 use crate::schema::Schema;
 
@@ -41,7 +41,7 @@ pub(super) fn are_alike(one: &Content, other: &Content) -> bool {
 
 impl Registry {
     /// The digest of a stored schema. This doesn't use the cache, since it is only computed once.
-    pub(super) fn digest(&self, stored: &StoredSchema, normalize: bool) -> Digest {
+    pub(super) fn digest(&self, stored: &Stored, normalize: bool) -> Digest {
         if stored.digests.get().is_none() {
             // A missing reference may still come, so that failure isn't remembered.
             let Ok(sources) = self.sources(stored) else { return UNPARSED };
@@ -57,7 +57,7 @@ impl Registry {
         context: &str,
         content: &Content,
         of: Digest,
-    ) -> Option<Arc<StoredSchema>> {
+    ) -> Option<Arc<Stored>> {
         let guid = content.guid();
         let index = self.index.lock().unwrap_or_else(PoisonError::into_inner);
         let serials =
@@ -66,7 +66,7 @@ impl Registry {
         let state = self.state();
         let by_text = state.by_guid(guid).filter(|stored| stored.content.text == content.text);
         let by_digest = serials.iter().filter_map(|serial| Some(&state.by_serial.get(serial)?.1));
-        let fits = |stored: &&Arc<StoredSchema>| {
+        let fits = |stored: &&Arc<Stored>| {
             state.context_of(stored) == Some(context) && are_alike(&stored.content, content)
         };
         by_text.chain(by_digest).find(fits).cloned()

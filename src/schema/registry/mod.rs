@@ -33,28 +33,28 @@ mod tests;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
-use crate::wire::SchemaName;
+use crate::wire::Name;
 pub use changes::{Deletion, Lineage, RegistryChange};
-pub use content::{Content, Described, Document, Guid, Metadata, Reference, StoredSchema};
+pub use content::{Content, Described, Document, Guid, Metadata, Reference, Stored};
 pub use queries::{Absence, Deleted, Which};
 pub use records::{RecordToAppend, Skipped};
-pub use refusal::{Code, RegistryRefusal};
+pub use refusal::{Code, Refusal};
 pub use register::Proposal;
 pub use settings::{Config, Level, Mode};
-pub use state::{RegistryState, Version};
+pub use state::{State, Version};
 
 /// The registry of a node, which all its threads share. No lock is held while a schema is parsed or
 /// compared.
 #[derive(Default)]
 pub struct Registry {
-    state: RwLock<RegistryState>,
+    state: RwLock<State>,
     cache: Mutex<parsed::Cache>,
     index: Mutex<equal::DigestIndex>,
 }
 
 impl Registry {
     /// The state. No record is applied until the guard is dropped.
-    pub fn state(&self) -> RwLockReadGuard<'_, RegistryState> {
+    pub fn state(&self) -> RwLockReadGuard<'_, State> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -80,11 +80,7 @@ impl Registry {
     }
 
     /// The schema that a record names, if it is a version of the subject that isn't deleted.
-    pub fn live_version(
-        &self,
-        subject: &str,
-        name: SchemaName,
-    ) -> Result<Arc<StoredSchema>, Absence> {
+    pub fn live_version(&self, subject: &str, name: Name) -> Result<Arc<Stored>, Absence> {
         self.state().live_version(subject, name)
     }
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError};
 
 use super::Registry;
-use super::content::{Content, StoredSchema};
+use super::content::{Content, Stored};
 use super::limits::REGISTRY_CACHE_BYTES_MAX;
-use super::state::RegistryState;
+use super::state::State;
 use super::subject;
 use crate::limits::SCHEMA_REFERENCES_MAX;
 use crate::schema::Schema;
@@ -14,15 +14,11 @@ use crate::terms::{Invalid, Referenced};
 
 /// The schemas that another one needs, each with its name there, and each before its users.
 #[derive(Default)]
-pub(super) struct Sources(Vec<(String, Arc<StoredSchema>)>);
+pub(super) struct Sources(Vec<(String, Arc<Stored>)>);
 
 impl Sources {
     /// Follows the references of a schema in this context.
-    pub fn find(
-        state: &RegistryState,
-        context: &str,
-        content: &Content,
-    ) -> Result<Sources, Invalid> {
+    pub fn find(state: &State, context: &str, content: &Content) -> Result<Sources, Invalid> {
         let mut sources = Sources::default();
         sources.add(state, context, content, &mut BTreeSet::new())?;
         Ok(sources)
@@ -31,7 +27,7 @@ impl Sources {
     /// `seen` ends the circles that an import can make, and bounds the depth.
     fn add<'a>(
         &mut self,
-        state: &'a RegistryState,
+        state: &'a State,
         context: &str,
         content: &'a Content,
         seen: &mut BTreeSet<(&'a str, u64)>,
@@ -120,7 +116,7 @@ impl Cache {
 impl Registry {
     /// A stored schema, parsed with its references. Another registry may have stored one that
     /// can't be parsed here.
-    pub fn parsed(&self, stored: &StoredSchema) -> Parsed {
+    pub fn parsed(&self, stored: &Stored) -> Parsed {
         let sources = self.sources(stored)?;
         let mut key = sources.serials();
         key.push(stored.serial);
@@ -133,7 +129,7 @@ impl Registry {
         parsed
     }
 
-    pub(super) fn sources(&self, stored: &StoredSchema) -> Result<Sources, Invalid> {
+    pub(super) fn sources(&self, stored: &Stored) -> Result<Sources, Invalid> {
         let state = self.state();
         let gone = || Invalid("it has just been deleted: try again".into());
         Sources::find(&state, state.context_of(stored).ok_or_else(gone)?, &stored.content)

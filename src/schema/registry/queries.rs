@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::content::{Guid, StoredSchema};
-use super::refusal::{Code, RegistryRefusal};
+use super::content::{Guid, Stored};
+use super::refusal::{Code, Refusal};
 use super::settings::{Config, Mode};
-use super::state::{RegistryState, Version};
+use super::state::{State, Version};
 use super::subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
-use crate::wire::SchemaName;
+use crate::wire::Name;
 
 /// Whether a question is about deleted versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub enum Which {
 
 impl Which {
     /// Reads a step of a path.
-    pub fn parse(text: &str) -> Result<Which, RegistryRefusal> {
+    pub fn parse(text: &str) -> Result<Which, Refusal> {
         match text.trim().parse::<i32>() {
             _ if text.eq_ignore_ascii_case("latest") => Ok(Which::Latest),
             Ok(-1) => Ok(Which::Latest),
@@ -57,18 +57,14 @@ pub enum Absence {
     Deleted,
 }
 
-impl RegistryState {
+impl State {
     /// All versions of a subject in order, with the deleted ones.
     pub fn all_versions(&self, subject: &str) -> &[Version] {
         self.subjects.get(subject).map_or(&[], Vec::as_slice)
     }
 
     /// The versions of a subject in order. A subject without any isn't found.
-    pub fn versions(
-        &self,
-        subject: &str,
-        deleted: Deleted,
-    ) -> Result<Vec<Version>, RegistryRefusal> {
+    pub fn versions(&self, subject: &str, deleted: Deleted) -> Result<Vec<Version>, Refusal> {
         let all = self.existing(subject, deleted)?.iter();
         Ok(all.filter(|version| deleted.takes(version.is_deleted)).cloned().collect())
     }
@@ -79,13 +75,11 @@ impl RegistryState {
         subject: &str,
         which: Which,
         deleted: Deleted,
-    ) -> Result<&Version, RegistryRefusal> {
+    ) -> Result<&Version, Refusal> {
         let all = self.existing(subject, deleted)?;
         let is_taken = |version: &&Version| deleted.takes(version.is_deleted);
         match which {
-            Which::Latest => {
-                all.iter().rfind(is_taken).ok_or_else(|| RegistryRefusal::no_subject(subject))
-            }
+            Which::Latest => all.iter().rfind(is_taken).ok_or_else(|| Refusal::no_subject(subject)),
             Which::Number(number) => self.at(subject, number).filter(is_taken).ok_or_else(|| {
                 Code::NoVersion.because(format!("Version {number} not found in '{subject}'."))
             }),
@@ -110,7 +104,7 @@ impl RegistryState {
 
     /// The schema with an id, in the context of `subject`. Clients that know nothing of contexts
     /// name a subject without one, so such a subject is also looked for in the others.
-    pub fn by_id(&self, id: u32, subject: &str) -> Option<&Arc<StoredSchema>> {
+    pub fn by_id(&self, id: u32, subject: &str) -> Option<&Arc<Stored>> {
         let (own, name) = subject::split(subject);
         let in_own = self.contexts.get(own).and_then(|context| context.schemas.get(&id));
         if in_own.is_some() || own != DEFAULT_CONTEXT || name.is_empty() {
@@ -123,16 +117,13 @@ impl RegistryState {
     }
 
     /// The schemas with a GUID. They are equal, but for their ids and contexts.
-    pub fn by_guid(&self, guid: Guid) -> impl Iterator<Item = &Arc<StoredSchema>> {
+    pub fn by_guid(&self, guid: Guid) -> impl Iterator<Item = &Arc<Stored>> {
         let serials = self.guids.range((guid, 0)..=(guid, u64::MAX));
         serials.filter_map(|(_, serial)| Some(&self.by_serial.get(serial)?.1))
     }
 
     /// The versions that have this schema, in the order of their subjects.
-    pub fn uses<'a>(
-        &'a self,
-        stored: &StoredSchema,
-    ) -> impl Iterator<Item = &'a Version> + use<'a> {
+    pub fn uses<'a>(&'a self, stored: &Stored) -> impl Iterator<Item = &'a Version> + use<'a> {
         let id = stored.id;
         let context = self.context_of(stored);
         let context = context.and_then(|name| self.contexts.get(name));
@@ -143,7 +134,7 @@ impl RegistryState {
     /// The versions of one subject that have this schema.
     pub fn uses_in<'a>(
         &'a self,
-        stored: &StoredSchema,
+        stored: &Stored,
         subject: &str,
     ) -> impl Iterator<Item = &'a Version> + use<'a> {
         let serial = stored.serial;
@@ -174,7 +165,7 @@ impl RegistryState {
     }
 
     /// The settings that were made for a subject or a context itself.
-    pub fn own_config(&self, scope: &str) -> Result<&Config, RegistryRefusal> {
+    pub fn own_config(&self, scope: &str) -> Result<&Config, Refusal> {
         self.configs.get(scope).ok_or_else(|| {
             Code::NoConfig
                 .because(format!("Subject '{scope}' has no compatibility settings of its own."))
@@ -190,7 +181,7 @@ impl RegistryState {
     }
 
     /// The mode that was set for a subject or a context itself.
-    pub fn own_mode(&self, scope: &str) -> Result<Mode, RegistryRefusal> {
+    pub fn own_mode(&self, scope: &str) -> Result<Mode, Refusal> {
         let none = || Code::NoMode.because(format!("Subject '{scope}' has no mode of its own."));
         self.modes.get(scope).copied().ok_or_else(none)
     }
@@ -209,17 +200,13 @@ impl RegistryState {
         self.associations.values()
     }
 
-    pub(super) fn live_version(
-        &self,
-        subject: &str,
-        name: SchemaName,
-    ) -> Result<Arc<StoredSchema>, Absence> {
+    pub(super) fn live_version(&self, subject: &str, name: Name) -> Result<Arc<Stored>, Absence> {
         let named = match name {
-            SchemaName::Id(id) => {
+            Name::Id(id) => {
                 let context = self.contexts.get(subject::split(subject).0);
                 Vec::from_iter(context.and_then(|context| context.schemas.get(&id)))
             }
-            SchemaName::Guid(guid) => self.by_guid(guid).collect(),
+            Name::Guid(guid) => self.by_guid(guid).collect(),
         };
         let mut absence =
             if named.is_empty() { Absence::UnknownSchema } else { Absence::OtherSubject };
@@ -233,7 +220,7 @@ impl RegistryState {
     }
 
     /// The context of a schema, unless it has been deleted for good.
-    pub fn context_of(&self, stored: &StoredSchema) -> Option<&str> {
+    pub fn context_of(&self, stored: &Stored) -> Option<&str> {
         self.by_serial.get(&stored.serial).map(|(context, _)| &**context)
     }
 
@@ -242,11 +229,11 @@ impl RegistryState {
         all.get(all.binary_search_by_key(&number, |version| version.number).ok()?)
     }
 
-    fn existing(&self, subject: &str, deleted: Deleted) -> Result<&[Version], RegistryRefusal> {
+    fn existing(&self, subject: &str, deleted: Deleted) -> Result<&[Version], Refusal> {
         let all = self.all_versions(subject);
         match all.iter().rev().any(|version| deleted != Deleted::Hidden || !version.is_deleted) {
             true => Ok(all),
-            false => Err(RegistryRefusal::no_subject(subject)),
+            false => Err(Refusal::no_subject(subject)),
         }
     }
 }

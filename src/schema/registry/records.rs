@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::content::{Content, Described, Document, Guid, StoredSchema};
+use super::content::{Content, Described, Document, Guid, Stored};
 use super::settings::{Config, Mode};
 use super::subject;
 use crate::terms::Format;
@@ -35,7 +35,7 @@ impl fmt::Display for Skipped {
 
 /// What a record is about. The subject of global settings is empty.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum RecordKey {
+pub(super) enum Key {
     Schema(String, i32),
     Config(String),
     Mode(String),
@@ -79,7 +79,7 @@ pub(super) enum Payload {
 /// A record that was read.
 pub(super) struct LogRecord {
     pub offset: i64,
-    pub key: RecordKey,
+    pub key: Key,
     /// The bytes of the key, if they aren't those that this registry writes.
     pub spelling: Option<Vec<u8>>,
     pub payload: Payload,
@@ -104,24 +104,24 @@ struct KeyFields {
 
 const FLOOR_NAME: &str = "ids";
 
-impl RecordKey {
+impl Key {
     /// Compaction compares these bytes, so they must never change.
     pub fn bytes(&self) -> Vec<u8> {
         let (keytype, subject, version) = match self {
-            RecordKey::Schema(subject, version) => ("SCHEMA", subject.as_str(), Some(*version)),
-            RecordKey::Config(subject) => ("CONFIG", subject.as_str(), None),
-            RecordKey::Mode(subject) => ("MODE", subject.as_str(), None),
-            RecordKey::DeleteSubject(subject) => ("DELETE_SUBJECT", subject.as_str(), None),
-            RecordKey::ClearSubject(subject) => ("CLEAR_SUBJECT", subject.as_str(), None),
-            RecordKey::Association(bytes) => return bytes.clone(),
-            RecordKey::Floor | RecordKey::Other => ("NOOP", "", None),
+            Key::Schema(subject, version) => ("SCHEMA", subject.as_str(), Some(*version)),
+            Key::Config(subject) => ("CONFIG", subject.as_str(), None),
+            Key::Mode(subject) => ("MODE", subject.as_str(), None),
+            Key::DeleteSubject(subject) => ("DELETE_SUBJECT", subject.as_str(), None),
+            Key::ClearSubject(subject) => ("CLEAR_SUBJECT", subject.as_str(), None),
+            Key::Association(bytes) => return bytes.clone(),
+            Key::Floor | Key::Other => ("NOOP", "", None),
         };
         to_json(&KeyFields {
             keytype: keytype.into(),
             subject: (!subject.is_empty()).then(|| subject.into()),
             version,
             magic: version.is_some().into(),
-            hutong: (*self == RecordKey::Floor).then(|| FLOOR_NAME.into()),
+            hutong: (*self == Key::Floor).then(|| FLOOR_NAME.into()),
             seq: None,
         })
     }
@@ -135,7 +135,7 @@ impl RecordToAppend {
     pub(super) fn schema(
         subject: &str,
         version: i32,
-        stored: &StoredSchema,
+        stored: &Stored,
         is_deleted: bool,
     ) -> RecordToAppend {
         let is_usual = stored.guid == stored.content.guid();
@@ -144,24 +144,23 @@ impl RecordToAppend {
         (value.guid, value.md5) = (None, (!is_usual).then(|| STANDARD.encode(stored.guid)));
         value.schema_type.take_if(|_| stored.content.format == Ok(Format::Avro));
         value.deleted = Some(is_deleted);
-        RecordKey::Schema(subject.into(), version).with(&value)
+        Key::Schema(subject.into(), version).with(&value)
     }
 
     pub(super) fn config(subject: &str, config: &Config) -> RecordToAppend {
-        RecordKey::Config(subject.into()).with(&with_subject(subject, json!(config)))
+        Key::Config(subject.into()).with(&with_subject(subject, json!(config)))
     }
 
     pub(super) fn mode(subject: &str, mode: Mode) -> RecordToAppend {
-        RecordKey::Mode(subject.into()).with(&with_subject(subject, json!({ "mode": mode })))
+        Key::Mode(subject.into()).with(&with_subject(subject, json!({ "mode": mode })))
     }
 
     pub(super) fn delete_subject(subject: &str, up_to: i32) -> RecordToAppend {
-        RecordKey::DeleteSubject(subject.into())
-            .with(&json!({ "subject": subject, "version": up_to }))
+        Key::DeleteSubject(subject.into()).with(&json!({ "subject": subject, "version": up_to }))
     }
 
     pub(super) fn floor(floor: &Floor) -> RecordToAppend {
-        RecordKey::Floor.with(floor)
+        Key::Floor.with(floor)
     }
 }
 
@@ -182,37 +181,37 @@ pub(super) fn decode(
     let is_redpandas = fields.seq.is_some();
     // Redpanda's writers race for an offset. A tombstone repeats the key of an earlier record.
     let has_lost = value.is_some() && fields.seq.is_some_and(|expected| expected != offset);
-    let key = if has_lost { Ok(RecordKey::Other) } else { key_of(fields, bytes) };
+    let key = if has_lost { Ok(Key::Other) } else { key_of(fields, bytes) };
     let key = key.map_err(|why| unread("key", why))?;
     let payload = value.map_or(Ok(Payload::Tombstone), |value| payload_of(&key, value));
     let payload = match payload.map_err(|why| unread("value", why))? {
         Payload::DeleteUpTo(_) if is_redpandas => Payload::DeleteUpTo(i32::MAX),
         payload => payload,
     };
-    let spelling = (key != RecordKey::Other && key.bytes() != bytes).then(|| bytes.to_vec());
+    let spelling = (key != Key::Other && key.bytes() != bytes).then(|| bytes.to_vec());
     Ok(LogRecord { offset, key, spelling, payload })
 }
 
-fn key_of(fields: KeyFields, bytes: &[u8]) -> Result<RecordKey, String> {
+fn key_of(fields: KeyFields, bytes: &[u8]) -> Result<Key, String> {
     let subject = fields.subject.unwrap_or_default();
     let subject = subject::resolve(subject::DEFAULT_CONTEXT, &subject).into_owned();
     Ok(match fields.keytype.as_str() {
-        "SCHEMA" => RecordKey::Schema(subject, fields.version.ok_or("it has no version")?),
-        "CONFIG" => RecordKey::Config(subject),
-        "MODE" => RecordKey::Mode(subject),
-        "DELETE_SUBJECT" => RecordKey::DeleteSubject(subject),
-        "CLEAR_SUBJECT" => RecordKey::ClearSubject(subject),
-        "ASSOC" => RecordKey::Association(bytes.to_vec()),
-        "NOOP" if fields.hutong.as_deref() == Some(FLOOR_NAME) => RecordKey::Floor,
+        "SCHEMA" => Key::Schema(subject, fields.version.ok_or("it has no version")?),
+        "CONFIG" => Key::Config(subject),
+        "MODE" => Key::Mode(subject),
+        "DELETE_SUBJECT" => Key::DeleteSubject(subject),
+        "CLEAR_SUBJECT" => Key::ClearSubject(subject),
+        "ASSOC" => Key::Association(bytes.to_vec()),
+        "NOOP" if fields.hutong.as_deref() == Some(FLOOR_NAME) => Key::Floor,
         // A context exists here as long as it has subjects.
-        "NOOP" | "CONTEXT" => RecordKey::Other,
+        "NOOP" | "CONTEXT" => Key::Other,
         other => return Err(format!("{other:?} is no known keytype")),
     })
 }
 
-fn payload_of(key: &RecordKey, value: &[u8]) -> Result<Payload, String> {
+fn payload_of(key: &Key, value: &[u8]) -> Result<Payload, String> {
     Ok(match key {
-        RecordKey::Schema(..) => {
+        Key::Schema(..) => {
             let document: Document = from_json(value)?;
             let id = document.id.and_then(|id| u32::try_from(id).ok()).ok_or("it has no id")?;
             let given = document.md5.as_ref().and_then(|md5| STANDARD.decode(md5).ok());
@@ -222,23 +221,23 @@ fn payload_of(key: &RecordKey, value: &[u8]) -> Result<Payload, String> {
             let guid = given.unwrap_or_else(|| content.guid());
             Payload::Schema { id, guid, content, is_deleted }
         }
-        RecordKey::Config(_) => {
+        Key::Config(_) => {
             let mut config: Config = from_json(value)?;
             let is_about_record = |name: &str| ["subject", "offset", "ts"].contains(&name);
             config.others.retain(|name, value| !value.is_null() && !is_about_record(name));
             Payload::Config(config)
         }
-        RecordKey::Mode(_) => {
+        Key::Mode(_) => {
             let mode = Mode::parse(&from_json::<Value>(value)?["mode"]);
             Payload::Mode(mode.map_err(|_| "its mode is unknown")?)
         }
-        RecordKey::DeleteSubject(_) => {
+        Key::DeleteSubject(_) => {
             let up_to = from_json::<Value>(value)?["version"].as_i64();
             Payload::DeleteUpTo(up_to.and_then(|last| last.try_into().ok()).unwrap_or(i32::MAX))
         }
-        RecordKey::Association(_) => Payload::Association(from_json(value)?),
-        RecordKey::Floor => Payload::Floor(from_json(value)?),
-        RecordKey::ClearSubject(_) | RecordKey::Other => Payload::Empty,
+        Key::Association(_) => Payload::Association(from_json(value)?),
+        Key::Floor => Payload::Floor(from_json(value)?),
+        Key::ClearSubject(_) | Key::Other => Payload::Empty,
     })
 }
 

@@ -31,25 +31,25 @@ pub enum Code {
 /// A refusal, with its cause and its cure. Some clients match the first words of a message, so
 /// those are the same as in other registries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RegistryRefusal {
+pub struct Refusal {
     pub code: Code,
     pub why: String,
 }
 
 impl Code {
     /// A refusal of this kind.
-    pub fn because(self, why: impl Into<String>) -> RegistryRefusal {
-        RegistryRefusal { code: self, why: why.into() }
+    pub fn because(self, why: impl Into<String>) -> Refusal {
+        Refusal { code: self, why: why.into() }
     }
 }
 
-impl RegistryRefusal {
+impl Refusal {
     /// The refusal for a subject without versions.
-    pub fn no_subject(subject: &str) -> RegistryRefusal {
+    pub fn no_subject(subject: &str) -> Refusal {
         Code::NoSubject.because(format!("Subject '{subject}' not found."))
     }
 
-    pub(super) fn invalid_schema(why: impl std::fmt::Display) -> RegistryRefusal {
+    pub(super) fn invalid_schema(why: impl std::fmt::Display) -> Refusal {
         Code::InvalidSchema.because(format!("Invalid schema: {why}"))
     }
 }

@@ -10,7 +10,7 @@ use md5::{Digest as _, Md5};
 
 use super::Registry;
 use super::changes::{Lineage, RegistryChange};
-use super::content::{Content, Document, Guid, Metadata, StoredSchema};
+use super::content::{Content, Document, Guid, Metadata, Stored};
 use super::equal::{Digest, are_alike, digest_of};
 use super::limits::{
     REGISTRY_DECISION_TIMEOUT, REGISTRY_DIFFERENCES_MAX, REGISTRY_SUBJECT_VERSIONS_MAX,
@@ -18,9 +18,9 @@ use super::limits::{
 use super::parsed::Sources;
 use super::queries::{Deleted, Which};
 use super::records::RecordToAppend;
-use super::refusal::{Code, RegistryRefusal};
+use super::refusal::{Code, Refusal};
 use super::settings::{Config, Level, Mode, name_of};
-use super::state::{RegistryState, Version};
+use super::state::{State, Version};
 use super::subject;
 use crate::limits::{SCHEMA_BYTES_MAX, SCHEMA_REFERENCES_MAX};
 use crate::schema::Schema;
@@ -70,22 +70,16 @@ const VERSION_PROPERTY: &str = "confluent:version";
 
 impl Proposal {
     /// Checks the sizes of what a client has sent.
-    pub fn new(
-        subject: &str,
-        document: Document,
-        normalize: bool,
-    ) -> Result<Proposal, RegistryRefusal> {
+    pub fn new(subject: &str, document: Document, normalize: bool) -> Result<Proposal, Refusal> {
         // Clients write 0 or -1 for a number that they leave to the registry.
         let id = document.id.filter(|id| *id > 0).map(i32::cast_unsigned);
         let version = document.version.filter(|version| *version > 0);
         let content = document.into_content().filter(|content| !content.text.trim().is_empty());
         let content = content.ok_or_else(|| {
-            RegistryRefusal::invalid_schema(
-                "it is empty: send its text as a string in the field schema",
-            )
+            Refusal::invalid_schema("it is empty: send its text as a string in the field schema")
         })?;
         if content.references.len() > SCHEMA_REFERENCES_MAX {
-            return Err(RegistryRefusal::invalid_schema(format_args!(
+            return Err(Refusal::invalid_schema(format_args!(
                 "it has more than {SCHEMA_REFERENCES_MAX} references: join some of them"
             )));
         }
@@ -113,7 +107,7 @@ impl Proposal {
     }
 
     /// The subject of each direct reference, with the version if it exists.
-    pub fn referred(&self, state: &RegistryState) -> Vec<(String, Option<Version>)> {
+    pub fn referred(&self, state: &State) -> Vec<(String, Option<Version>)> {
         let (context, _) = subject::split(&self.subject);
         let referred = self.content.references.iter().map(|to| {
             let subject = subject::resolve(context, &to.subject).into_owned();
@@ -126,7 +120,7 @@ impl Proposal {
         referred.collect()
     }
 
-    fn view(&self, state: &RegistryState) -> View {
+    fn view(&self, state: &State) -> View {
         self.deadline.get_or_init(|| Instant::now() + REGISTRY_DECISION_TIMEOUT);
         let (context, _) = subject::split(&self.subject);
         let mut content = self.content.clone();
@@ -149,15 +143,13 @@ impl Proposal {
         }
     }
 
-    fn candidate(&mut self, view: &View) -> Result<Arc<Candidate>, RegistryRefusal> {
-        let sources =
-            view.sources.as_ref().map_err(|why| RegistryRefusal::invalid_schema(&why.0))?;
+    fn candidate(&mut self, view: &View) -> Result<Arc<Candidate>, Refusal> {
+        let sources = view.sources.as_ref().map_err(|why| Refusal::invalid_schema(&why.0))?;
         let made_of = (sources.serials(), view.normalize);
         if let Some(known) = self.parsed.as_ref().filter(|known| known.made_of == made_of) {
             return Ok(known.clone());
         }
-        let schema =
-            sources.parse(&view.content).map_err(|why| RegistryRefusal::invalid_schema(why.0))?;
+        let schema = sources.parse(&view.content).map_err(|why| Refusal::invalid_schema(why.0))?;
         let stored_text = schema.stored_text(view.normalize);
         let [digest, normal_digest] = [view.normalize, true].map(|form| digest_of(&schema, form));
         self.compared.clear();
@@ -165,7 +157,7 @@ impl Proposal {
         Ok(self.parsed.insert(Arc::new(candidate)).clone())
     }
 
-    fn check_time(&self) -> Result<(), RegistryRefusal> {
+    fn check_time(&self) -> Result<(), Refusal> {
         if self.deadline.get().is_none_or(|deadline| Instant::now() < *deadline) {
             return Ok(());
         }
@@ -180,14 +172,10 @@ impl Proposal {
 
 impl Registry {
     /// The newest version of the subject that equals the proposal.
-    pub fn look_up(
-        &self,
-        proposal: &mut Proposal,
-        deleted: Deleted,
-    ) -> Result<Version, RegistryRefusal> {
+    pub fn look_up(&self, proposal: &mut Proposal, deleted: Deleted) -> Result<Version, Refusal> {
         let view = proposal.view(&self.state());
         if !view.versions.iter().any(|version| deleted.takes(version.is_deleted)) {
-            return Err(RegistryRefusal::no_subject(&proposal.subject));
+            return Err(Refusal::no_subject(&proposal.subject));
         }
         self.find(proposal, &view, deleted)?.ok_or_else(|| {
             Code::NoSchema.because(format!("Schema not found in '{}'.", proposal.subject))
@@ -200,7 +188,7 @@ impl Registry {
         &self,
         proposal: &mut Proposal,
         with: Option<Which>,
-    ) -> Result<Vec<String>, RegistryRefusal> {
+    ) -> Result<Vec<String>, Refusal> {
         let state = self.state();
         let mut view = proposal.view(&state);
         let named =
@@ -224,7 +212,7 @@ impl Registry {
         &self,
         proposal: &mut Proposal,
         lineage: &Lineage,
-    ) -> Result<RegistryChange<Version>, RegistryRefusal> {
+    ) -> Result<RegistryChange<Version>, Refusal> {
         loop {
             let mut view = proposal.view(&self.state());
             if let Some(version) = self.registered(proposal, &view)? {
@@ -241,11 +229,7 @@ impl Registry {
     }
 
     /// The version that makes a registration needless.
-    fn registered(
-        &self,
-        proposal: &mut Proposal,
-        view: &View,
-    ) -> Result<Option<Version>, RegistryRefusal> {
+    fn registered(&self, proposal: &mut Proposal, view: &View) -> Result<Option<Version>, Refusal> {
         let Some(found) = self.find(proposal, view, Deleted::Hidden)? else { return Ok(None) };
         let has_id = proposal.id.is_none_or(|id| id == found.stored.id);
         if !has_id && view.mode != Mode::Import {
@@ -264,7 +248,7 @@ impl Registry {
         &self,
         proposal: &mut Proposal,
         view: &mut View,
-    ) -> Result<Option<Arc<StoredSchema>>, RegistryRefusal> {
+    ) -> Result<Option<Arc<Stored>>, Refusal> {
         self.state().check_writable(&proposal.subject)?;
         check_mode(proposal, view)?;
         let candidate = proposal.candidate(view)?;
@@ -316,7 +300,7 @@ impl Registry {
         view: &View,
         candidate: &Candidate,
         id: u32,
-    ) -> Result<Option<Arc<StoredSchema>>, RegistryRefusal> {
+    ) -> Result<Option<Arc<Stored>>, Refusal> {
         let context = subject::join(subject::split(&proposal.subject).0, "");
         let Some(known) = self.state().by_id(id, &context).cloned() else { return Ok(None) };
         let has_same_text = known.content.text == view.content.text
@@ -337,7 +321,7 @@ impl Registry {
         proposal: &mut Proposal,
         view: &View,
         deleted: Deleted,
-    ) -> Result<Option<Version>, RegistryRefusal> {
+    ) -> Result<Option<Version>, Refusal> {
         let new = &view.content;
         let may_be_equal = |version: &&Version| {
             let old = &version.stored.content;
@@ -373,13 +357,9 @@ impl Registry {
     }
 
     /// The differences to the newest version that has any, as sentences.
-    fn compare(
-        &self,
-        proposal: &mut Proposal,
-        view: &View,
-    ) -> Result<Vec<String>, RegistryRefusal> {
+    fn compare(&self, proposal: &mut Proposal, view: &View) -> Result<Vec<String>, Refusal> {
         let candidate = proposal.candidate(view)?;
-        candidate.schema.validate().map_err(|why| RegistryRefusal::invalid_schema(why.0))?;
+        candidate.schema.validate().map_err(|why| Refusal::invalid_schema(why.0))?;
         let level = view.config.compatibility_level.unwrap_or_default();
         let group = view.config.compatibility_group.as_deref().unwrap_or_default();
         let counts = |version: &&Version| {
@@ -454,7 +434,7 @@ impl Registry {
 }
 
 /// Refuses what a new version can't have in the subject's mode.
-fn check_mode(proposal: &Proposal, view: &View) -> Result<(), RegistryRefusal> {
+fn check_mode(proposal: &Proposal, view: &View) -> Result<(), Refusal> {
     let subject = &proposal.subject;
     subject::check(subject)?;
     if subject::topic_of(subject).is_none() {
@@ -498,17 +478,17 @@ fn inherit(view: &mut View) {
 
 /// Chooses the id and the number of a new version, and writes its record.
 fn new_version(
-    state: &RegistryState,
+    state: &State,
     proposal: &Proposal,
     view: View,
-    equal: Option<Arc<StoredSchema>>,
+    equal: Option<Arc<Stored>>,
     lineage: &Lineage,
-) -> Result<RegistryChange<Version>, RegistryRefusal> {
+) -> Result<RegistryChange<Version>, Refusal> {
     let subject = proposal.subject.as_str();
     let is_import = proposal.id.is_some();
     let mut referred = proposal.referred(state).into_iter().filter_map(|(_, version)| version);
     if let Some(hidden) = referred.find(|to| to.is_deleted && !is_import) {
-        return Err(RegistryRefusal::invalid_schema(format_args!(
+        return Err(Refusal::invalid_schema(format_args!(
             "it refers to version {} of the subject '{}', which is deleted: register that again",
             hidden.number, hidden.subject
         )));
@@ -519,7 +499,7 @@ fn new_version(
         Some(stored) => stored,
         None => {
             let id = proposal.id.map_or_else(|| next_id(state, subject, lineage), Ok)?;
-            Arc::new(StoredSchema::new(id, free_guid(state, &view.content), view.content))
+            Arc::new(Stored::new(id, free_guid(state, &view.content), view.content))
         }
     };
     let records = vec![RecordToAppend::schema(subject, number, &stored, false)];
@@ -527,11 +507,7 @@ fn new_version(
     state.change(records, version, 0, lineage)
 }
 
-fn number_for(
-    state: &RegistryState,
-    proposal: &Proposal,
-    view: &View,
-) -> Result<i32, RegistryRefusal> {
+fn number_for(state: &State, proposal: &Proposal, view: &View) -> Result<i32, Refusal> {
     let subject = &proposal.subject;
     let next = view.versions.last().map_or(Some(1), |last| last.number.max(0).checked_add(1));
     let next =
@@ -543,7 +519,7 @@ fn number_for(
         })?;
     let number = proposal.version.unwrap_or(next);
     match (proposal.id, state.at(subject, number)) {
-        (None, _) if number != next => Err(RegistryRefusal::invalid_schema(format_args!(
+        (None, _) if number != next => Err(Refusal::invalid_schema(format_args!(
             "the next version is {next}, and not {number}: leave the version out"
         ))),
         (Some(id), Some(taken)) if taken.stored.id != id => {
@@ -557,11 +533,7 @@ fn number_for(
     }
 }
 
-fn next_id(
-    state: &RegistryState,
-    subject: &str,
-    lineage: &Lineage,
-) -> Result<u32, RegistryRefusal> {
+fn next_id(state: &State, subject: &str, lineage: &Lineage) -> Result<u32, Refusal> {
     let context = state.contexts.get(subject::split(subject).0);
     let highest = context.map_or(0, |context| context.highest_id);
     let highest = highest.max(state.floor_in(lineage).highest_id);
@@ -576,7 +548,7 @@ fn next_id(
 }
 
 /// The usual GUID leaves the format out, and MD5 has known collisions. So it may be taken.
-fn free_guid(state: &RegistryState, content: &Content) -> Guid {
+fn free_guid(state: &State, content: &Content) -> Guid {
     let mut guid = content.guid();
     while state.by_guid(guid).any(|other| other.content != *content) {
         guid = Md5::digest(guid).into();

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::limits::REGISTRY_SUBJECT_BYTES_MAX;
-use super::refusal::{Code, RegistryRefusal};
+use super::refusal::{Code, Refusal};
 use crate::terms::Policy;
 
 /// With which earlier versions a new one is compared, and in which direction.
@@ -53,7 +53,7 @@ pub enum Mode {
 
 impl Mode {
     /// Reads the value of the field `mode`.
-    pub fn parse(value: &Value) -> Result<Mode, RegistryRefusal> {
+    pub fn parse(value: &Value) -> Result<Mode, Refusal> {
         let why = "Invalid mode: write READWRITE, READONLY, READONLY_OVERRIDE or IMPORT.";
         in_any_case(value).ok_or_else(|| Code::InvalidMode.because(why))
     }
@@ -83,7 +83,7 @@ const NOT_APPLIED: [&str; 5] =
 
 impl Config {
     /// Reads the settings that a request wants to change.
-    pub fn parse(fields: &Map<String, Value>) -> Result<Config, RegistryRefusal> {
+    pub fn parse(fields: &Map<String, Value>) -> Result<Config, Refusal> {
         let mut config = Config::default();
         for (name, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
             let wrong = |cure| Code::InvalidLevel.because(format!("Invalid {name}: write {cure}."));

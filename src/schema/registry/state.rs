@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::content::{Content, Described, Guid, StoredSchema};
-use super::records::{Floor, LogRecord, Payload, RecordKey, RecordToAppend, Skipped};
+use super::content::{Content, Described, Guid, Stored};
+use super::records::{Floor, Key, LogRecord, Payload, RecordToAppend, Skipped};
 use super::settings::{Config, Mode};
 use super::subject;
 
@@ -18,7 +18,7 @@ use super::subject;
 pub struct Version {
     pub subject: Arc<str>,
     pub number: i32,
-    pub stored: Arc<StoredSchema>,
+    pub stored: Arc<Stored>,
     /// A deleted version is hidden, but its id still resolves.
     pub is_deleted: bool,
 }
@@ -50,7 +50,7 @@ pub(super) type SubjectVersion = (Arc<str>, i32);
 /// The ids of one context.
 #[derive(Default)]
 pub(super) struct ContextIds {
-    pub schemas: HashMap<u32, Arc<StoredSchema>>,
+    pub schemas: HashMap<u32, Arc<Stored>>,
     /// The versions of each id.
     pub uses: BTreeSet<(u32, SubjectVersion)>,
     /// The highest id that was read, also if it was deleted later.
@@ -59,14 +59,14 @@ pub(super) struct ContextIds {
 
 /// The subjects, schemas and settings.
 #[derive(Default)]
-pub struct RegistryState {
+pub struct State {
     /// The offset up to which the topic has been read.
     pub(super) end: i64,
     /// The versions of each subject, in order. No list is empty.
     pub(super) subjects: BTreeMap<Arc<str>, Vec<Version>>,
     pub(super) contexts: BTreeMap<Arc<str>, ContextIds>,
     /// The context and the schema for each serial number.
-    pub(super) by_serial: BTreeMap<u64, (Arc<str>, Arc<StoredSchema>)>,
+    pub(super) by_serial: BTreeMap<u64, (Arc<str>, Arc<Stored>)>,
     /// The serial numbers for each GUID.
     pub(super) guids: BTreeSet<(Guid, u64)>,
     /// Each version that is referred to, with a version that does so.
@@ -77,13 +77,13 @@ pub struct RegistryState {
     pub(super) floor: Floor,
     /// The keys that other registries have written with other bytes. Compaction goes by the bytes,
     /// so each spelling needs a tombstone of its own.
-    spellings: BTreeSet<(RecordKey, Vec<u8>)>,
+    spellings: BTreeSet<(Key, Vec<u8>)>,
     /// The bytes and the number of versions, as they count against the limits.
     pub(super) bytes: usize,
     pub(super) versions: usize,
 }
 
-impl RegistryState {
+impl State {
     pub(super) fn apply(&mut self, entry: LogRecord) -> Result<(), Skipped> {
         let LogRecord { offset, key, spelling, payload } = entry;
         if let Some(spelling) = spelling {
@@ -93,10 +93,7 @@ impl RegistryState {
             };
         }
         match (key, payload) {
-            (
-                RecordKey::Schema(subject, number),
-                Payload::Schema { id, guid, content, is_deleted },
-            ) => {
+            (Key::Schema(subject, number), Payload::Schema { id, guid, content, is_deleted }) => {
                 self.remove(&subject, number);
                 let (stored, is_as_written) = self.store(&subject, id, guid, content);
                 self.insert(Version { subject: subject.into(), number, stored, is_deleted });
@@ -105,31 +102,31 @@ impl RegistryState {
                     return Err(Skipped { offset, why });
                 }
             }
-            (RecordKey::Schema(subject, number), _) => self.remove(&subject, number),
-            (RecordKey::Config(subject), Payload::Config(config)) => {
+            (Key::Schema(subject, number), _) => self.remove(&subject, number),
+            (Key::Config(subject), Payload::Config(config)) => {
                 self.configs.insert(subject, config);
             }
-            (RecordKey::Config(subject), _) => drop(self.configs.remove(&subject)),
-            (RecordKey::Mode(subject), Payload::Mode(mode)) => _ = self.modes.insert(subject, mode),
-            (RecordKey::Mode(subject), _) => _ = self.modes.remove(&subject),
-            (RecordKey::DeleteSubject(subject), Payload::DeleteUpTo(last)) => {
+            (Key::Config(subject), _) => drop(self.configs.remove(&subject)),
+            (Key::Mode(subject), Payload::Mode(mode)) => _ = self.modes.insert(subject, mode),
+            (Key::Mode(subject), _) => _ = self.modes.remove(&subject),
+            (Key::DeleteSubject(subject), Payload::DeleteUpTo(last)) => {
                 for version in self.subjects.get_mut(subject.as_str()).into_iter().flatten() {
                     version.is_deleted |= version.number <= last;
                 }
             }
-            (RecordKey::ClearSubject(scope), Payload::Empty) => self.clear_deleted(&scope),
-            (RecordKey::Association(key), Payload::Association(value)) => {
+            (Key::ClearSubject(scope), Payload::Empty) => self.clear_deleted(&scope),
+            (Key::Association(key), Payload::Association(value)) => {
                 self.associations.insert(key, value);
             }
-            (RecordKey::Association(key), _) => drop(self.associations.remove(&key)),
-            (RecordKey::Floor, Payload::Floor(floor)) => self.floor = floor,
+            (Key::Association(key), _) => drop(self.associations.remove(&key)),
+            (Key::Floor, Payload::Floor(floor)) => self.floor = floor,
             _ => {}
         }
         Ok(())
     }
 
     /// The records that delete a key in all its spellings.
-    pub(super) fn tombstones(&self, key: RecordKey) -> Vec<RecordToAppend> {
+    pub(super) fn tombstones(&self, key: Key) -> Vec<RecordToAppend> {
         let others = self.spellings.range((key.clone(), Vec::new())..);
         let others = others.take_while(|(of, _)| *of == key).map(|(_, bytes)| bytes.clone());
         others.chain([key.bytes()]).map(|key| RecordToAppend { key, value: None }).collect()
@@ -143,7 +140,7 @@ impl RegistryState {
         id: u32,
         guid: Guid,
         content: Content,
-    ) -> (Arc<StoredSchema>, bool) {
+    ) -> (Arc<Stored>, bool) {
         let (name, _) = subject::split(subject);
         let name =
             self.contexts.get_key_value(name).map_or_else(|| name.into(), |(name, _)| name.clone());
@@ -151,7 +148,7 @@ impl RegistryState {
         if let Some(known) = context.schemas.get(&id) {
             return (known.clone(), known.content.text == content.text);
         }
-        let stored = Arc::new(StoredSchema::new(id, guid, content));
+        let stored = Arc::new(Stored::new(id, guid, content));
         context.highest_id = context.highest_id.max(id);
         context.schemas.insert(id, stored.clone());
         self.by_serial.insert(stored.serial, (name, stored.clone()));

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use super::limits::REGISTRY_SUBJECT_BYTES_MAX;
-use super::refusal::{Code, RegistryRefusal};
+use super::refusal::{Code, Refusal};
 
 /// The context of a name without one.
 pub const DEFAULT_CONTEXT: &str = ".";
@@ -49,7 +49,7 @@ pub fn topic_of(subject: &str) -> Option<&str> {
 }
 
 /// Refuses a name under which nothing new may be stored.
-pub(super) fn check(subject: &str) -> Result<(), RegistryRefusal> {
+pub(super) fn check(subject: &str) -> Result<(), Refusal> {
     let (_, name) = split(subject);
     let why = if subject.len() > REGISTRY_SUBJECT_BYTES_MAX {
         format!("has more than {REGISTRY_SUBJECT_BYTES_MAX} bytes")

@@ -53,15 +53,15 @@ impl Log {
 
     fn commit<T>(
         &mut self,
-        decide: impl FnOnce(&Registry, &Lineage) -> Result<RegistryChange<T>, RegistryRefusal>,
-    ) -> Result<T, RegistryRefusal> {
+        decide: impl FnOnce(&Registry, &Lineage) -> Result<RegistryChange<T>, Refusal>,
+    ) -> Result<T, Refusal> {
         let change = decide(&self.registry, &self.lineage)?;
         assert_eq!(change.end, self.registry.end());
         assert_eq!(self.append(change.records), []);
         Ok(change.outcome)
     }
 
-    fn try_register(&mut self, subject: &str, body: Value) -> Result<(u32, i32), RegistryRefusal> {
+    fn try_register(&mut self, subject: &str, body: Value) -> Result<(u32, i32), Refusal> {
         let mut proposal = proposal(subject, body)?;
         let version = self.commit(|registry, lineage| registry.register(&mut proposal, lineage))?;
         Ok((version.stored.id, version.number))
@@ -74,7 +74,7 @@ impl Log {
     }
 
     #[track_caller]
-    fn refusal(&mut self, subject: &str, body: Value) -> RegistryRefusal {
+    fn refusal(&mut self, subject: &str, body: Value) -> Refusal {
         self.try_register(subject, body).unwrap_err()
     }
 
@@ -134,7 +134,7 @@ fn read(registry: &Registry, records: &[(i64, RecordToAppend)], end: i64) -> Vec
     registry.apply_batch(parts, end)
 }
 
-fn proposal(subject: &str, body: Value) -> Result<Proposal, RegistryRefusal> {
+fn proposal(subject: &str, body: Value) -> Result<Proposal, Refusal> {
     Proposal::new(subject, serde_json::from_value(body).unwrap(), false)
 }
 
@@ -296,8 +296,7 @@ fn a_deletion_takes_two_steps_and_frees_no_id() {
     assert_eq!(log.delete("s", Some(2), Deletion::Soft), Err(Code::VersionIsDeleted));
     assert_eq!(log.delete("s", None, Deletion::Permanent), Err(Code::SubjectIsLive));
     assert_eq!(log.text(2), Some(record("x y?")));
-    let live =
-        |log: &Log, subject, id| log.registry.live_version(subject, SchemaName::Id(id)).err();
+    let live = |log: &Log, subject, id| log.registry.live_version(subject, Name::Id(id)).err();
     assert_eq!([live(&log, "s", 1), live(&log, "s", 2)], [None, Some(Absence::Deleted)]);
     assert_eq!(live(&log, "t", 1), Some(Absence::OtherSubject));
     assert_eq!(log.register("s", &record("x y?")), (2, 3));

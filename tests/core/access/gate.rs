@@ -5,7 +5,7 @@ use hutong_core::shard::boundary::access::TlsPeer;
 use hutong_core::shard::peers::handshake::own_hello;
 use hutong_core::shard::peers::hello::{Hello, hello_answer};
 use hutong_core::shard::peers::wire::Request;
-use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, Change};
 use hutong_core::shard::peers::wire::repair::{JournalPlace, JournalQuestion};
 use hutong_core::shard::{NodeAddress, ShardConfig};
 use hutong_protocol::duplex::{self, FrameKind, Serial};
@@ -51,7 +51,7 @@ fn ends() -> Request<'static> {
 }
 
 fn add_node() -> Request<'static> {
-    Request::AdminCall(AdminCall::Change(LayoutChange::Add {
+    Request::AdminCall(AdminCall::Change(Change::Add {
         node: NodeId(1),
         host: "localhost".into(),
         port: 7,

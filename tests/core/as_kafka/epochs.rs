@@ -1,7 +1,7 @@
 //! Tests that a leader epoch never falls under one topic name, and that all requests agree on it.
 
 use super::{create, described, raise, three_nodes};
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{self, batches};
 use hutong_protocol::model::ids::NodeId;
@@ -23,9 +23,7 @@ fn elect(cluster: &mut Cluster) {
     let group = cluster.group_of(("t", 0));
     let from = cluster.leader_of(("t", 0));
     let to = (from + 1) % 3;
-    cluster
-        .change(0, LayoutChange::Transfer { group, to: NodeId(to as u32) })
-        .expect("it may lead");
+    cluster.change(0, Change::Transfer { group, to: NodeId(to as u32) }).expect("it may lead");
     cluster.run_ms(2500);
     assert_eq!(cluster.leader_of(("t", 0)), to);
 }

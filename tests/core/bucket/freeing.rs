@@ -2,7 +2,7 @@
 
 use crate::bucket::*;
 use hutong_core::shard::boundary::bucket::BucketState;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::bucket_fields::TieredSize;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::NodeId;
@@ -105,7 +105,7 @@ fn trap_a_new_node_copies_no_packed_record_votes_without_a_get_and_serves_the_ta
     fill(cluster, T, 0..600);
     rest(cluster);
     cluster.bucket.gets.clear();
-    cluster.change(0, LayoutChange::Add { node: NodeId(3), host: "3".into(), port: 9092 }).unwrap();
+    cluster.change(0, Change::Add { node: NodeId(3), host: "3".into(), port: 9092 }).unwrap();
     cluster.join(3);
     cluster.run_until(|it| it.leader_if_any().is_some() && it.members().0.contains(&3));
     assert!(cluster.used_bytes(3) <= 6 * SEGMENT_BYTES, "{}", cluster.used_bytes(3));

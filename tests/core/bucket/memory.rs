@@ -1,7 +1,7 @@
 //! Measures the memory of a leader with very many packed blocks.
 
 use hutong_core::dense::Block;
-use hutong_core::packs::{ObjectName, Pack, PackList, PackRecord, PackStore, UploadedIndex};
+use hutong_core::packs::{Name, Pack, PackList, PackRecord, PackStore, UploadedIndex};
 use hutong_core::replicated::Store as _;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
@@ -22,7 +22,7 @@ fn measure_ten_million_packed_blocks() {
     let mut store = PackStore::default();
     let mut list = PackList::default();
     let before = resident_bytes();
-    let name = |number| ObjectName { owner: 1, group: RaftGroupId(0), token: 2, number };
+    let name = |number| Name { owner: 1, group: RaftGroupId(0), token: 2, number };
     let packs = 10_000_000 / 32;
     for nth in 0..packs {
         let first = Offset(nth);

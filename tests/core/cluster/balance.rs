@@ -3,7 +3,7 @@
 use hutong_core::metadata::Layout;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::Cluster;
@@ -18,7 +18,7 @@ fn shards(layout: &Layout) -> Vec<u16> {
 
 fn balance(cluster: &mut Cluster) -> Result<(), String> {
     let epoch = layout(cluster).epoch;
-    cluster.change(1, LayoutChange::BalanceLoads { epoch, loads: Loads::default() })
+    cluster.change(1, Change::BalanceLoads { epoch, loads: Loads::default() })
 }
 
 #[test]
@@ -34,9 +34,8 @@ fn an_older_cluster_is_balanced_after_its_upgrade_and_only_when_asked() {
     assert_eq!((shards(&risen), &risen.groups), (vec![1; 4], &formed));
     assert_eq!(cluster.said(0, "run 'hutong cluster balance' once"), 1);
     assert_eq!(cluster.said(0, "'hutong cluster balance' spreads them"), 1);
-    let refused = cluster
-        .change(1, LayoutChange::BalanceLoads { epoch: 0, loads: Loads::default() })
-        .unwrap_err();
+    let refused =
+        cluster.change(1, Change::BalanceLoads { epoch: 0, loads: Loads::default() }).unwrap_err();
     assert!(refused.contains("changed by somebody else"), "{refused}");
     balance(&mut cluster).expect("it is made");
     cluster.run_ms(4000);

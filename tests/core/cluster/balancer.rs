@@ -1,6 +1,6 @@
 //! Tests when the cluster moves leaders by their load, and when it leaves them alone.
 
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};
@@ -26,7 +26,7 @@ fn crowd(mut cluster: Cluster) -> Cluster {
     for topic in TOPICS {
         cluster.create_topic_at(0, topic, 1);
         let group = group_of(&cluster, topic);
-        cluster.change(0, LayoutChange::Transfer { group, to: NodeId(0) }).expect("it may lead");
+        cluster.change(0, Change::Transfer { group, to: NodeId(0) }).expect("it may lead");
     }
     cluster.run_ms(3000);
     assert_eq!(led_partitions(&cluster), [3, 0, 0]);
@@ -120,7 +120,7 @@ fn a_new_leader_of_group_0_and_a_wrong_clock_only_delay_the_move() {
     load(cluster, 40, |_| [MUCH; 3]);
     let next = (controller(cluster) + 1) % 3;
     cluster.set_ahead(next, 30);
-    let transfer = LayoutChange::Transfer { group: RaftGroupId(0), to: NodeId(next as u32) };
+    let transfer = Change::Transfer { group: RaftGroupId(0), to: NodeId(next as u32) };
     cluster.change(0, transfer).expect("it may lead");
     load(cluster, 50, |_| [MUCH; 3]);
     assert_eq!(moves(cluster), 0);
@@ -131,12 +131,10 @@ fn a_new_leader_of_group_0_and_a_wrong_clock_only_delay_the_move() {
 #[test]
 fn a_drained_node_gets_no_leader() {
     let cluster = &mut crowd(formed(5));
-    cluster
-        .change(0, LayoutChange::Drain { node: NodeId(2), drains: true })
-        .expect("it is drained");
+    cluster.change(0, Change::Drain { node: NodeId(2), drains: true }).expect("it is drained");
     for topic in TOPICS {
         let group = group_of(cluster, topic);
-        cluster.change(0, LayoutChange::Transfer { group, to: NodeId(0) }).expect("it may lead");
+        cluster.change(0, Change::Transfer { group, to: NodeId(0) }).expect("it may lead");
     }
     load(cluster, 160, |_| [MUCH; 3]);
     assert_eq!((led_partitions(cluster), moves(cluster)), ([2, 1, 0], 1));

@@ -1,6 +1,6 @@
 //! Tests that wrong clocks don't delete records.
 
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::{Cluster, Outcome};
@@ -11,7 +11,7 @@ fn a_wrong_clock_deletes_nobodys_records() {
     assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
     let leader = (cluster.leader() + 1) % 3;
     let to = NodeId(leader as u32);
-    cluster.change(0, LayoutChange::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
+    cluster.change(0, Change::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
     cluster.run_ms(1000);
     assert_eq!(cluster.leader(), leader);
     // Records are kept for a week.
@@ -37,7 +37,7 @@ fn clocks_that_are_corrected_together_let_retention_go_on() {
     let mut cluster = Cluster::with_topic(3);
     assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
     let to = NodeId((cluster.leader() as u32 + 1) % 3);
-    cluster.change(0, LayoutChange::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
+    cluster.change(0, Change::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
     cluster.run_ms(1000);
     (0..3).for_each(|node| cluster.set_ahead(node, 8));
     cluster.run_ms(21_000);

@@ -2,7 +2,7 @@
 
 use crate::cluster::settled::{offsets, put, put_into};
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::{Cluster, Outcome};
 
@@ -140,7 +140,7 @@ fn a_member_without_a_catalog_does_not_recycle_a_segment_that_it_trims() {
         (config.groups, config.segment_bytes) = (2, 1 << 20);
     });
     cluster.run_ms(3000);
-    cluster.change(0, LayoutChange::Transfer { group: GROUP, to: NodeId(0) }).unwrap();
+    cluster.change(0, Change::Transfer { group: GROUP, to: NodeId(0) }).unwrap();
     cluster.run_until(|it| it.leads(0));
     cluster.create_topic("t", 1);
     cluster.create_topic("plain", 1);

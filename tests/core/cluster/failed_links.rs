@@ -2,7 +2,7 @@
 
 use hutong_core::shard::boundary::access::TlsPeer;
 use hutong_core::shard::input::Input;
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::kafka::record_batch::{BatchProducer, NewRecord, build_timed_batch};
 use hutong_protocol::limits::JOURNAL_ENTRIES_IN_FLIGHT_MAX;
@@ -23,7 +23,7 @@ pub fn leaders(cluster: &mut Cluster, asked: usize, topic: &str) -> Vec<Option<u
 
 /// Creates the topic `t` with a partition of one replica on each node. Returns that of `node`.
 pub fn lone_partition_on(cluster: &mut Cluster, node: usize, settings: &[(&str, &str)]) -> i32 {
-    let groups = LayoutChange::AddGroups { count: cluster.node_count() as u32, copies: 1 };
+    let groups = Change::AddGroups { count: cluster.node_count() as u32, copies: 1 };
     cluster.change(0, groups).expect("they are added");
     cluster.run_ms(1000);
     let request = create_topic("t", cluster.node_count() as i32, 1, settings);

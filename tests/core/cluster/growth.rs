@@ -2,7 +2,7 @@
 
 use hutong_core::metadata::layout::growth::JournalRoom;
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::create_topic;
@@ -100,7 +100,7 @@ fn every_node_knows_the_bytes_and_the_traffic_of_a_group_also_after_a_new_leader
         cluster.run_ms(250);
     }
     let to = NodeId((cluster.leader() as u32 + 1) % 3);
-    cluster.change(0, LayoutChange::Transfer { group, to }).expect("it may lead");
+    cluster.change(0, Change::Transfer { group, to }).expect("it may lead");
     cluster.run_ms(5000);
     // 10 MB were written within the 15 s that the nodes have run.
     for load in loads(&cluster) {

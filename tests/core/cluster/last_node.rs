@@ -1,7 +1,7 @@
 //! Tests that a single node can continue after all other nodes are lost for good.
 
 use crate::cluster::add;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::{Cluster, Outcome};
 
@@ -13,9 +13,7 @@ fn dead() -> Cluster {
     cluster.fill(leader, -1, 0..20);
     cluster.commit_offset(leader, "t", 7);
     cluster.delete_records(leader, "t", 5);
-    cluster
-        .change(leader, LayoutChange::AddGroups { count: 3, copies: 1 })
-        .expect("they are added");
+    cluster.change(leader, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");
     cluster.run_ms(1000);
     assert_eq!([0, 1, 2].map(|node| cluster.groups_of(node)), [2, 2, 2]);
     (0..3).rev().for_each(|node| cluster.kill(node));
@@ -62,7 +60,7 @@ fn a_new_node_takes_over_groups_that_began_again_on_the_last_node() {
     cluster.change(0, add(3)).expect("it is added");
     cluster.join(3);
     cluster.run_ms(3000);
-    cluster.change(0, LayoutChange::Remove { node: NodeId(0) }).expect("it is removed");
+    cluster.change(0, Change::Remove { node: NodeId(0) }).expect("it is removed");
     cluster.run_ms(6000);
     assert!(cluster.leads(3) && cluster.groups_of(3) == 4);
 }

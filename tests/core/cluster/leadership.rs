@@ -1,7 +1,7 @@
 //! Tests that a leader hands over, and which node leads if the preferred leader can't or must not.
 
 use crate::cluster::with_roles;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_testkit::{Cluster, Outcome};
 
@@ -29,7 +29,7 @@ fn a_busy_leader_hands_over_at_its_first_try() {
     for pause_ms in 0..20 {
         let leader = cluster.leader();
         let successor = (leader + 1) % 3;
-        let change = LayoutChange::Transfer { group: CATALOG_GROUP, to: NodeId(successor as u32) };
+        let change = Change::Transfer { group: CATALOG_GROUP, to: NodeId(successor as u32) };
         cluster.change(leader, change).expect("the successor has a replica");
         next = write_until_handover(&mut cluster, leader, pause_ms, next);
         assert_eq!(cluster.leader(), successor);
@@ -97,7 +97,7 @@ fn a_drained_node_hands_over_to_another_while_the_one_that_should_lead_next_is_d
         cluster.kill((first + dead) % 3);
         cluster.run_ms(500);
         let node = NodeId(first as u32);
-        cluster.change(first, LayoutChange::Drain { node, drains: true }).expect("it is drained");
+        cluster.change(first, Change::Drain { node, drains: true }).expect("it is drained");
         cluster.run_ms(4000);
         assert_eq!(cluster.leader(), (first + 3 - dead) % 3);
     }
@@ -108,7 +108,7 @@ fn a_change_that_no_majority_can_decide_is_refused_and_not_made_later() {
     let (mut cluster, leader, others) = with_roles(Cluster::start(3));
     others.iter().for_each(|node| cluster.kill(*node));
     cluster.run_ms(5000);
-    let drain = || LayoutChange::Drain { node: NodeId(leader as u32), drains: true };
+    let drain = || Change::Drain { node: NodeId(leader as u32), drains: true };
     let refused = cluster.change(leader, drain()).unwrap_err();
     assert!(refused.contains("Nothing was changed"), "{refused}");
     others.iter().for_each(|node| cluster.restart(*node));

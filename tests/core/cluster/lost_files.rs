@@ -1,7 +1,7 @@
 //! Tests nodes that come back with files of a group that are missing, or older than the rest.
 
 use crate::cluster::older_copies::{produce, three};
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::{Cluster, Disk, Outcome};
 
@@ -89,7 +89,7 @@ fn no_voter_leaves_while_another_one_waits_for_a_snapshot() {
     cluster.restart(emptied);
     cluster.run_ms(2000);
     let node = NodeId(leaving as u32);
-    cluster.change(leader, LayoutChange::Remove { node }).expect("it is accepted");
+    cluster.change(leader, Change::Remove { node }).expect("it is accepted");
     cluster.run_ms(2000);
     produce(&mut cluster, 10, 1);
     cluster.stall_disk(emptied, false);

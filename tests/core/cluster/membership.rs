@@ -8,7 +8,7 @@ use hutong_core::metadata::layout::room::DiskUse;
 use hutong_core::shard::input::{DiskSpace, Input};
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId};
 use hutong_testkit::requests::{create_topic, metadata};
@@ -23,26 +23,26 @@ fn create_single(cluster: &mut Cluster, node: usize, name: &str, partitions: i32
 #[test]
 fn what_only_a_dead_node_has_is_not_taken_for_moved() {
     let mut cluster = Cluster::start(3);
-    cluster.change(0, LayoutChange::AddGroups { count: 3, copies: 1 }).expect("they are added");
+    cluster.change(0, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");
     create_single(&mut cluster, 0, "single", 3);
     cluster.run_ms(2000);
     let dead = 2;
     let node = NodeId(dead as u32);
     cluster.kill(dead);
     cluster.run_ms(1500);
-    let refused = cluster.change(0, LayoutChange::Remove { node }).unwrap_err();
+    let refused = cluster.change(0, Change::Remove { node }).unwrap_err();
     assert!(refused.contains("lies on node 2, of which 0 can be reached"), "{refused}");
     assert!(refused.contains("delete these (single)"), "{refused}");
 
     cluster.give_up_topic(0, "single");
-    cluster.change(0, LayoutChange::Remove { node }).expect("nothing is lost by it any more");
+    cluster.change(0, Change::Remove { node }).expect("nothing is lost by it any more");
     cluster.run_ms(3000);
     assert_eq!([0, 1].map(|node| cluster.groups_of(node)), [2, 2]);
     // When the node is back, it drops all its groups, including those that no other node has.
     cluster.restart(dead);
     cluster.run_ms(6000);
     assert_eq!(cluster.groups_of(dead), 0);
-    cluster.change(0, LayoutChange::Forget { node }).expect("it is forgotten");
+    cluster.change(0, Change::Forget { node }).expect("it is forgotten");
     create_single(&mut cluster, 0, "another", 2);
     // A start doesn't wait for a group that was discarded.
     cluster.kill(0);
@@ -58,7 +58,7 @@ const NODE: NodeId = NodeId(LEAVER as u32);
 /// begin a copy until `let_copies_begin`. Returns the topic's group, too.
 fn with_only_copy() -> (Cluster, RaftGroupId) {
     let mut cluster = Cluster::start(4);
-    cluster.change(0, LayoutChange::AddGroups { count: 4, copies: 1 }).expect("they are added");
+    cluster.change(0, Change::AddGroups { count: 4, copies: 1 }).expect("they are added");
     cluster.run_ms(2000);
     let mut request = create_topic("t", -1, -1, &[]);
     let assignment = CreatableReplicaAssignment::default().with_broker_ids(vec![3000.into()]);
@@ -77,13 +77,13 @@ fn let_copies_begin(cluster: &mut Cluster) {
 }
 
 fn begin_removal(cluster: &mut Cluster) {
-    cluster.change(0, LayoutChange::Remove { node: NODE }).expect("it is accepted");
+    cluster.change(0, Change::Remove { node: NODE }).expect("it is accepted");
     cluster.run_ms(3000);
 }
 
 fn assert_not_forgotten(cluster: &mut Cluster, when: &str) {
     for node in 0..3 {
-        let refused = cluster.change(node, LayoutChange::Forget { node: NODE }).expect_err(when);
+        let refused = cluster.change(node, Change::Forget { node: NODE }).expect_err(when);
         assert!(refused.contains("node 3 is still needed: Raft group "), "{when}: {refused}");
     }
 }
@@ -110,9 +110,9 @@ fn the_node_with_the_only_copy_serves_and_is_not_forgotten_until_another_has_it(
     let_copies_begin(&mut cluster);
     cluster.run_ms(15_000);
     assert_eq!(cluster.groups_of(LEAVER), 0);
-    let refused = cluster.change(LEAVER, LayoutChange::Forget { node: NODE }).unwrap_err();
+    let refused = cluster.change(LEAVER, Change::Forget { node: NODE }).unwrap_err();
     assert!(refused.contains("ask another node"), "{refused}");
-    cluster.change(0, LayoutChange::Forget { node: NODE }).expect("others have all it had");
+    cluster.change(0, Change::Forget { node: NODE }).expect("others have all it had");
     cluster.kill(LEAVER);
     let taker = cluster.catalog().layout().holders(group)[0].0 as usize;
     assert_eq!(cluster.fetch(taker, "t", 0), Outcome::At(4));
@@ -199,15 +199,15 @@ fn a_node_that_dies_while_it_leaves_is_only_forgotten_once_its_topics_are_delete
         }
         let_copies_begin(&mut cluster);
         cluster.run_ms(8000);
-        let refused = cluster.change(0, LayoutChange::Remove { node: NODE }).unwrap_err();
+        let refused = cluster.change(0, Change::Remove { node: NODE }).unwrap_err();
         assert!(
             refused.contains("lies on node 3, of which 0") && refused.contains("(t)"),
             "{refused}"
         );
         cluster.give_up_topic(0, "t");
-        cluster.change(0, LayoutChange::Remove { node: NODE }).expect("its group is given up");
+        cluster.change(0, Change::Remove { node: NODE }).expect("its group is given up");
         cluster.run_ms(3000);
-        cluster.change(0, LayoutChange::Forget { node: NODE }).expect("it is forgotten");
+        cluster.change(0, Change::Forget { node: NODE }).expect("it is forgotten");
     }
 }
 
@@ -219,11 +219,11 @@ fn the_death_of_a_planned_replica_loses_nothing() {
     let asked = (planned.0 as usize + 1) % 3;
     cluster.kill(planned.0 as usize);
     cluster.run_ms(2000);
-    cluster.change(asked, LayoutChange::Remove { node: planned }).expect("it has no record of t");
+    cluster.change(asked, Change::Remove { node: planned }).expect("it has no record of t");
     let_copies_begin(&mut cluster);
     cluster.run_ms(15_000);
     for node in [NODE, planned] {
-        cluster.change(asked, LayoutChange::Forget { node }).expect("it is forgotten");
+        cluster.change(asked, Change::Forget { node }).expect("it is forgotten");
     }
     let layout = cluster.shard(asked).expect("it runs").catalog().layout();
     let taker = layout.holders(group)[0].0 as usize;
@@ -236,15 +236,15 @@ fn a_group_without_a_leader_does_not_hold_up_a_node_that_it_never_had() {
     let_copies_begin(&mut cluster);
     cluster.kill(LEAVER);
     cluster.run_ms(2000);
-    cluster.change(0, LayoutChange::Remove { node: NodeId(2) }).expect("it is accepted");
+    cluster.change(0, Change::Remove { node: NodeId(2) }).expect("it is accepted");
     cluster.run_ms(15_000);
-    cluster.change(0, LayoutChange::Forget { node: NodeId(2) }).expect("it is forgotten");
+    cluster.change(0, Change::Forget { node: NodeId(2) }).expect("it is forgotten");
 }
 
 #[test]
 fn a_cancelled_removal_leaves_the_node_what_it_still_has() {
     let (mut cluster, group) = with_only_copy();
-    let cancel = || LayoutChange::CancelRemoval { node: NODE };
+    let cancel = || Change::CancelRemoval { node: NODE };
     assert!(cluster.change(0, cancel()).unwrap_err().contains("nothing to cancel"));
     begin_removal(&mut cluster);
     cluster.change(0, cancel()).expect("it stays");
@@ -253,7 +253,7 @@ fn a_cancelled_removal_leaves_the_node_what_it_still_has() {
     assert_eq!(cluster.catalog().layout().holders(group), [NODE]);
     assert_eq!([0, 1, 2, 3].map(|node| cluster.groups_of(node)), [2; 4]);
     assert_eq!(cluster.produce(LEAVER, "t", -1), Outcome::At(3));
-    let refused = cluster.change(0, LayoutChange::Forget { node: NODE }).unwrap_err();
+    let refused = cluster.change(0, Change::Forget { node: NODE }).unwrap_err();
     assert!(refused.contains("its removal was cancelled"), "{refused}");
 
     // A node that has dropped everything can stay, too, as long as it isn't forgotten.
@@ -279,7 +279,7 @@ fn a_node_that_is_added_again_gets_no_vote_while_it_deletes_its_replica() {
     cluster.run_ms(3000);
     assert_eq!(cluster.members(), (vec![0, 1, 2], vec![]));
     assert_eq!(cluster.groups_of(LEAVER), 1);
-    cluster.change(0, LayoutChange::CancelRemoval { node: NODE }).expect("it stays");
+    cluster.change(0, Change::CancelRemoval { node: NODE }).expect("it stays");
     cluster.run_ms(3000);
     assert_eq!(cluster.members(), (vec![0, 1, 2], vec![3]));
 
@@ -300,9 +300,7 @@ fn the_other_shards_are_told_that_a_new_layout_leaves_the_members_of_a_group_alo
     cluster.hang(2, |output| matches!(output, Output::SendShard { .. }));
     cluster.restart(2);
     cluster.run_ms(3000);
-    cluster
-        .change(0, LayoutChange::Drain { node: NodeId(1), drains: true })
-        .expect("it is drained");
+    cluster.change(0, Change::Drain { node: NodeId(1), drains: true }).expect("it is drained");
     cluster.run_ms(1000);
     let epochs = cluster.take_hanging(2).into_iter().filter_map(|output| match output {
         Output::SendShard { message: ShardMessage::Members { group, told }, .. } => {
@@ -323,10 +321,10 @@ fn a_removal_that_does_not_fit_on_the_other_disks_is_refused() {
         cluster.run_ms(3000);
     };
     leave_free(&mut cluster, 15);
-    let refused = cluster.change(0, LayoutChange::Remove { node: NODE }).unwrap_err();
+    let refused = cluster.change(0, Change::Remove { node: NODE }).unwrap_err();
     assert!(refused.contains("has no room for the 9 MiB that it would get"), "{refused}");
     leave_free(&mut cluster, 25);
-    cluster.change(0, LayoutChange::Remove { node: NODE }).expect("it fits");
+    cluster.change(0, Change::Remove { node: NODE }).expect("it fits");
 }
 
 #[test]
@@ -341,7 +339,7 @@ fn a_balance_that_would_move_a_pinned_partition_is_refused() {
         [(NODE, DiskUse { total: 100, used: 99 }), (NodeId(0), DiskUse { total: 1000, used: 0 })]
             .into();
     let epoch = cluster.catalog().layout().epoch;
-    let refused = cluster.change(0, LayoutChange::BalanceLoads { epoch, loads }).unwrap_err();
+    let refused = cluster.change(0, Change::BalanceLoads { epoch, loads }).unwrap_err();
     assert!(refused.contains("which has a pinned partition"), "{refused}");
 }
 
@@ -349,7 +347,7 @@ fn a_balance_that_would_move_a_pinned_partition_is_refused() {
 fn no_node_warns_of_its_links_after_a_removal() {
     let mut cluster = Cluster::start(4);
     begin_removal(&mut cluster);
-    cluster.change(0, LayoutChange::Forget { node: NODE }).expect("it is forgotten");
+    cluster.change(0, Change::Forget { node: NODE }).expect("it is forgotten");
     cluster.run_ms(15_000);
     for node in 0..4 {
         let warnings =

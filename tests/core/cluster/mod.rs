@@ -59,7 +59,7 @@ mod undecodable;
 
 use kafka_protocol::messages::ApiVersionsRequest;
 
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -186,7 +186,7 @@ fn what_only_a_lost_leader_had_is_truncated() {
 #[test]
 fn a_lone_node_says_that_it_leads_a_group_its_disk_kept_from_the_start() {
     let mut cluster = Cluster::start(1);
-    cluster.change(0, LayoutChange::AddGroups { count: 1, copies: 0 }).expect("it is added");
+    cluster.change(0, Change::AddGroups { count: 1, copies: 0 }).expect("it is added");
     cluster.run_ms(1000);
     for topic in ["a", "b"] {
         cluster.create_topic(topic, 1);
@@ -235,16 +235,14 @@ fn a_node_is_added_has_all_there_is_and_another_is_removed() {
     assert_eq!(cluster.change(0, add(3)).unwrap_err(), "node 3 is in the cluster already");
 
     let gone = cluster.leader();
-    cluster.change(1, LayoutChange::Remove { node: NodeId(gone as u32) }).expect("it is removed");
+    cluster.change(1, Change::Remove { node: NodeId(gone as u32) }).expect("it is removed");
     cluster.run_ms(6000);
     let left: Vec<usize> = (0..4).filter(|node| *node != gone).collect();
     let leader = left.iter().copied().find(|node| cluster.leads(*node)).expect("another leads");
     assert_eq!(cluster.members(), (left.iter().map(|node| *node as u32).collect(), vec![]));
     assert_eq!(cluster.produce(leader, "t", -1), Outcome::At(5));
     cluster.assert_said(gone, "group 0 is held by other nodes now");
-    cluster
-        .change(left[0], LayoutChange::Forget { node: NodeId(gone as u32) })
-        .expect("it is forgotten");
+    cluster.change(left[0], Change::Forget { node: NodeId(gone as u32) }).expect("it is forgotten");
     cluster.run_ms(500);
 
     // The new node counts for the majority, so one of the old ones may die.
@@ -261,9 +259,7 @@ fn a_node_is_added_has_all_there_is_and_another_is_removed() {
 #[test]
 fn a_node_that_was_removed_sends_those_away_who_want_something_decided() {
     let (mut cluster, leader, [gone, _]) = with_roles(Cluster::start(3));
-    cluster
-        .change(leader, LayoutChange::Remove { node: NodeId(gone as u32) })
-        .expect("it is removed");
+    cluster.change(leader, Change::Remove { node: NodeId(gone as u32) }).expect("it is removed");
     cluster.run_ms(3000);
     cluster.assert_said(gone, "group 0 is held by other nodes now");
     assert_eq!(cluster.try_to_create_topic(gone, "t", 1), Some(ErrorCode::NOT_CONTROLLER));
@@ -277,9 +273,9 @@ fn a_disk_that_stands_still_for_minutes_does_not_silence_its_node() {
     let mut cluster = Cluster::with_topic_and(3, |_, config| config.segment_bytes = 4 << 20);
     let leader = cluster.leader();
     // The slow node leads this group, so the others hear from it all the time.
-    cluster.change(leader, LayoutChange::AddGroups { count: 1, copies: 0 }).expect("it is added");
+    cluster.change(leader, Change::AddGroups { count: 1, copies: 0 }).expect("it is added");
     let stalled = (leader + 1) % 3;
-    let transfer = LayoutChange::Transfer { group: RaftGroupId(1), to: NodeId(stalled as u32) };
+    let transfer = Change::Transfer { group: RaftGroupId(1), to: NodeId(stalled as u32) };
     cluster.change(leader, transfer).expect("it is transferred");
     cluster.run_ms(10_000);
     assert!(cluster.snapshot(stalled).groups[1].leads);
@@ -310,9 +306,7 @@ fn a_node_that_was_removed_answers_what_waited_for_room_on_its_disk() {
         counts.min()
     };
     assert!(fewest(&mut cluster) > Some(1), "they wait");
-    cluster
-        .change(leader, LayoutChange::Remove { node: NodeId(gone as u32) })
-        .expect("it is removed");
+    cluster.change(leader, Change::Remove { node: NodeId(gone as u32) }).expect("it is removed");
     cluster.run_ms(1000);
     cluster.stall_disk(gone, false);
     cluster.run_ms(3000);
@@ -330,7 +324,7 @@ fn who_was_away_finds_those_who_came_meanwhile() {
     cluster.join(3);
     cluster.run_ms(3000);
     let to = NodeId(3);
-    cluster.change(1, LayoutChange::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
+    cluster.change(1, Change::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
     cluster.run_ms(6000);
     assert!(cluster.leads(3));
     // The leader is the only node that could tell it about the change, and it doesn't know the
@@ -353,7 +347,7 @@ fn who_was_cut_off_while_it_was_removed_is_told_so() {
     let leader = cluster.leader();
     assert_ne!(leader, 3);
     cluster.cut_off(3, true);
-    cluster.change(leader, LayoutChange::Remove { node: NodeId(3) }).expect("it is removed");
+    cluster.change(leader, Change::Remove { node: NodeId(3) }).expect("it is removed");
     cluster.run_ms(3000);
     assert_eq!(cluster.members().0, [0, 1, 2]);
     (0..3).for_each(|node| cluster.kill(node));
@@ -368,9 +362,9 @@ fn who_was_cut_off_while_it_was_removed_is_told_so() {
 fn who_is_forgotten_before_it_has_heard_that_it_is_out_hears_it_all_the_same() {
     let (mut cluster, leader, [gone, _]) = with_roles(Cluster::start(3));
     let node = NodeId(gone as u32);
-    cluster.change(leader, LayoutChange::Remove { node }).expect("it is removed");
+    cluster.change(leader, Change::Remove { node }).expect("it is removed");
     cluster.run_until(|cluster| !cluster.members().0.contains(&node.0));
-    cluster.change(leader, LayoutChange::Forget { node }).expect("it is forgotten");
+    cluster.change(leader, Change::Forget { node }).expect("it is forgotten");
     assert_eq!(cluster.groups_of(gone), 1, "it has had no time");
     cluster.run_ms(3000);
     assert_eq!(cluster.groups_of(gone), 0);
@@ -381,14 +375,14 @@ fn who_is_forgotten_before_it_has_heard_that_it_is_out_hears_it_all_the_same() {
 #[test]
 fn a_node_that_leaves_keeps_the_catalog_until_it_has_handed_over_what_only_it_holds() {
     let mut cluster = Cluster::start(3);
-    let change = LayoutChange::AddGroups { count: 1, copies: 1 };
+    let change = Change::AddGroups { count: 1, copies: 1 };
     cluster.change(0, change).expect("a group is added");
     cluster.run_ms(1000);
     let held = |cluster: &Cluster| [0, 1, 2].map(|node| cluster.groups_of(node));
     assert_eq!(held(&cluster), [2, 1, 1]);
     // The node that should take over the group has no room for it yet.
     cluster.fill_disk(1, true);
-    cluster.change(0, LayoutChange::Remove { node: NodeId(0) }).expect("it is removed");
+    cluster.change(0, Change::Remove { node: NodeId(0) }).expect("it is removed");
     cluster.run_ms(6000);
     assert_eq!(held(&cluster), [2, 1, 1], "it keeps the catalog while it leads a group");
     cluster.kill(0);
@@ -457,19 +451,17 @@ fn leaders_go_where_they_are_wanted_and_leave_who_is_drained() {
     let mut cluster = Cluster::with_topic(3);
     let to = (cluster.leader() + 1) % 3;
     let node = NodeId(to as u32);
-    cluster
-        .change(0, LayoutChange::Transfer { group: RaftGroupId(0), to: node })
-        .expect("it may lead");
+    cluster.change(0, Change::Transfer { group: RaftGroupId(0), to: node }).expect("it may lead");
     cluster.run_ms(1000);
     assert_eq!(cluster.leader(), to);
     assert_eq!(cluster.produce(to, "t", -1), Outcome::At(0));
-    cluster.change(0, LayoutChange::Drain { node, drains: true }).expect("it may be drained");
+    cluster.change(0, Change::Drain { node, drains: true }).expect("it may be drained");
     cluster.run_ms(1000);
     let leader = cluster.leader();
     assert_ne!(leader, to);
-    let refused = cluster.change(0, LayoutChange::Transfer { group: RaftGroupId(0), to: node });
+    let refused = cluster.change(0, Change::Transfer { group: RaftGroupId(0), to: node });
     assert!(refused.unwrap_err().contains("drained"));
-    cluster.change(0, LayoutChange::Drain { node, drains: false }).expect("it may lead again");
+    cluster.change(0, Change::Drain { node, drains: false }).expect("it may lead again");
     cluster.run_ms(1000);
     assert_eq!(cluster.leader(), to);
 }
@@ -482,11 +474,9 @@ fn what_would_cost_a_majority_is_refused() {
     cluster.kill(others[0]);
     cluster.run_ms(300);
     let id = |node: usize| NodeId(node as u32);
-    let refused = cluster.change(leader, LayoutChange::Remove { node: id(others[1]) }).unwrap_err();
+    let refused = cluster.change(leader, Change::Remove { node: id(others[1]) }).unwrap_err();
     assert!(refused.contains("no majority"), "{refused}");
-    cluster
-        .change(leader, LayoutChange::Remove { node: id(others[0]) })
-        .expect("the dead one may go");
+    cluster.change(leader, Change::Remove { node: id(others[0]) }).expect("the dead one may go");
     cluster.run_ms(1000);
     let (voters, _) = cluster.members();
     assert_eq!(voters.len(), 2);
@@ -496,7 +486,7 @@ fn what_would_cost_a_majority_is_refused() {
 fn a_group_that_found_no_room_comes_when_there_is_some() {
     let mut cluster = Cluster::start(1);
     cluster.fill_disk(0, true);
-    cluster.change(0, LayoutChange::AddGroups { count: 1, copies: 0 }).expect("it is added");
+    cluster.change(0, Change::AddGroups { count: 1, copies: 0 }).expect("it is added");
     cluster.run_ms(20_000);
     assert_eq!(cluster.groups_of(0), 1);
     let notes = cluster.log_of(0).join("\n");
@@ -536,8 +526,8 @@ fn checkpoints_are_taken_everywhere_while_the_writer_goes_on() {
     cluster.assert_tails_agree();
 }
 
-fn add(node: u32) -> LayoutChange {
-    LayoutChange::Add { node: NodeId(node), host: node.to_string(), port: 9092 }
+fn add(node: u32) -> Change {
+    Change::Add { node: NodeId(node), host: node.to_string(), port: 9092 }
 }
 
 /// A client waits for records on a node that isn't the leader any more. It must get an answer at
@@ -550,7 +540,7 @@ fn a_long_poll_is_sent_on_when_another_node_leads() {
     let waiting = cluster.send_fetch(old, "t", 1, 60_000);
     cluster.run_ms(500);
     assert_eq!(cluster.fetched(&waiting, 1), None);
-    let transfer = LayoutChange::Transfer { group: RaftGroupId(0), to: NodeId(new as u32) };
+    let transfer = Change::Transfer { group: RaftGroupId(0), to: NodeId(new as u32) };
     cluster.change(old, transfer).expect("it is transferred");
     cluster.run_ms(1000);
     assert!(cluster.leads(new));

@@ -4,7 +4,7 @@
 use hutong_core::metadata::placement::coordinator_of;
 use hutong_core::shard::log::checkpoint;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
 use hutong_testkit::requests::{commit, committed};
@@ -69,9 +69,9 @@ fn late_records_of_a_deleted_topic_are_skipped_after_a_checkpoint_without_it() {
 fn a_group_is_not_moved_before_it_has_a_leader() {
     let mut cluster = Cluster::start(3);
     (1..3).for_each(|node| cluster.hang(node, |it| matches!(it, Output::CreateGroup { .. })));
-    cluster.change(0, LayoutChange::AddGroups { count: 1, copies: 3 }).expect("it is added");
+    cluster.change(0, Change::AddGroups { count: 1, copies: 3 }).expect("it is added");
     cluster.run_ms(1000);
-    let remove = || LayoutChange::Remove { node: NodeId(2) };
+    let remove = || Change::Remove { node: NodeId(2) };
     let refused = cluster.change(0, remove()).unwrap_err();
     assert!(refused.contains("group 1 would move, and has no leader yet"), "{refused}");
     (1..3).for_each(|node| cluster.hang(node, |_| false));
@@ -83,7 +83,7 @@ fn a_group_is_not_moved_before_it_has_a_leader() {
 #[test]
 fn shards_with_only_an_added_group_find_each_other_without_a_catalog() {
     let mut cluster = Cluster::start(3);
-    cluster.change(0, LayoutChange::AddGroups { count: 1, copies: 3 }).expect("it is added");
+    cluster.change(0, Change::AddGroups { count: 1, copies: 3 }).expect("it is added");
     cluster.run_ms(3000);
     (0..3).for_each(|node| cluster.kill(node));
     for node in 0..3 {
@@ -110,7 +110,7 @@ fn a_group_is_not_deleted_while_a_repair_is_being_written() {
     let repair = cluster.take_hanging(0).pop().expect("the entry is written again");
     cluster.hang(0, |_| false);
 
-    cluster.change(0, LayoutChange::Remove { node: NodeId(0) }).expect("it is removed");
+    cluster.change(0, Change::Remove { node: NodeId(0) }).expect("it is removed");
     cluster.run_ms(6000);
     assert_eq!((cluster.members().0, cluster.groups_of(0)), (vec![1, 2], 1));
     cluster.carry_out(0, repair);

@@ -5,7 +5,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{ElectLeadersRequest, FetchRequest, MetadataRequest, TopicName};
 
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
 use hutong_protocol::model::ids::NodeId;
@@ -113,7 +113,7 @@ fn a_node_that_loses_its_replica_during_a_fetch_sends_the_consumer_to_the_leader
         // The first partition has records in the cache, and the second waits for the disk.
         request.topics.extend(fetch_from("old", &[(0, 0)]).topics);
         let call = cluster.send(1, 12, &request);
-        cluster.change(0, LayoutChange::Remove { node: NodeId(1) }).expect("it is accepted");
+        cluster.change(0, Change::Remove { node: NodeId(1) }).expect("it is accepted");
         cluster.run_ms(8000);
         assert_eq!(cluster.said(1, "was deleted here"), 1);
         cluster.hang(1, |_| false);
@@ -176,7 +176,7 @@ fn a_follower_that_gives_its_group_away_sends_older_consumers_to_the_leader() {
         seen(&cluster.call_within(1, version, &request, 5).responses[0].partitions[0])
     };
     assert_eq!(ask(&mut cluster, 13), SERVED);
-    cluster.change(0, LayoutChange::Remove { node: NodeId(1) }).expect("two are left");
+    cluster.change(0, Change::Remove { node: NodeId(1) }).expect("two are left");
     cluster.run_ms(3000);
     assert_eq!(cluster.groups_of(1), 0);
     assert_eq!([13, 14].map(|version| ask(&mut cluster, version)), [TO_LEADER, REFUSED]);

@@ -3,7 +3,7 @@
 use hutong_core::shard::peers::handshake::own_hello;
 use hutong_core::shard::peers::kinds::RequestKind;
 use hutong_core::shard::peers::wire::Request;
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_protocol::duplex::{FrameKind, Serial, put};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::refusal::RefusalCode;
@@ -79,13 +79,12 @@ fn a_lone_node_stops_one_that_would_found_its_cluster_again() {
 #[test]
 fn the_refusals_that_steer_a_removal_have_their_codes() {
     let (mut cluster, leader, [gone, other]) = with_roles(Cluster::start(3));
-    let remove = AdminCall::Change(LayoutChange::Remove { node: NodeId(gone as u32) });
+    let remove = AdminCall::Change(Change::Remove { node: NodeId(gone as u32) });
     cluster.admin_call(leader, &remove).expect("it is removed");
     cluster.run_ms(3000);
     assert_eq!(cluster.refusal_code(leader, &remove), RefusalCode::BeingRemoved);
     assert_eq!(cluster.refusal_code(gone, &remove), RefusalCode::HasLeft);
-    let outdated =
-        AdminCall::Change(LayoutChange::BalanceLoads { epoch: 0, loads: Default::default() });
+    let outdated = AdminCall::Change(Change::BalanceLoads { epoch: 0, loads: Default::default() });
     assert_eq!(cluster.refusal_code(leader, &outdated), RefusalCode::LayoutChanged);
     cluster.kill(other);
     cluster.run_ms(5000);

@@ -2,7 +2,7 @@
 //! release. Once the level has risen, no node can do that any more.
 
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_testkit::{Cluster, Outcome};
@@ -138,7 +138,7 @@ fn a_level_does_not_rise_if_the_layout_changes_while_nodes_mark_their_directorie
     cluster.stall_disk(slow, true);
     assert_eq!(cluster.admin_call(leader, &RAISE), Err("no answer".into()));
     let node = NodeId(slow as u32);
-    cluster.change(leader, LayoutChange::Drain { node, drains: true }).expect("it is drained");
+    cluster.change(leader, Change::Drain { node, drains: true }).expect("it is drained");
     cluster.stall_disk(slow, false);
     cluster.run_ms(200);
     // Now all directories are marked, but the marks were asked for by an earlier layout.

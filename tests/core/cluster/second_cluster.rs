@@ -1,7 +1,7 @@
 //! Tests a node that founds a cluster while the nodes of another one with the same id still run.
 
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};
@@ -18,8 +18,7 @@ fn founded(count: usize, level: FeatureLevel) -> Cluster {
 fn add_two_nodes(cluster: &mut Cluster) {
     for _ in 0..2 {
         let node = cluster.node_count();
-        let add =
-            LayoutChange::Add { node: NodeId(node as u32), host: node.to_string(), port: 9092 };
+        let add = Change::Add { node: NodeId(node as u32), host: node.to_string(), port: 9092 };
         cluster.change(0, add).expect("it is added");
         cluster.join(node);
         cluster.run_ms(4000);
@@ -114,7 +113,7 @@ fn a_founder_that_has_missed_an_addition_refuses_the_new_node_and_goes_on() {
     };
     cut_from_founders(&mut cluster, true);
     cluster.run_ms(2000);
-    cluster.change(0, LayoutChange::Add { node: NodeId(3), host: "3".into(), port: 9092 }).unwrap();
+    cluster.change(0, Change::Add { node: NodeId(3), host: "3".into(), port: 9092 }).unwrap();
     cluster.join(3);
     cluster.run_ms(8000);
     cluster.assert_said(2, "node 3 is not of the cluster that node 2 knows");

@@ -2,7 +2,7 @@
 
 use crate::cluster::readiness::{assert_stays, is_ready, uncounted};
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_core::shard::repair::at_start::Repaired;
 use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::kafka::record_batch::BatchProducer;
@@ -594,14 +594,14 @@ fn no_journal_is_kept_for_a_new_node_that_is_removed_again() {
     for (nodes, ms) in [(1, 500), (1, 0), (3, 500)] {
         let mut cluster = while_a_new_node_is_brought_up(nodes);
         let node = NodeId(nodes as u32);
-        cluster.change(0, LayoutChange::Remove { node }).expect("it is removed");
+        cluster.change(0, Change::Remove { node }).expect("it is removed");
         if ms == 0 {
             // The group may be about to give the node a vote.
-            let refused = cluster.change(0, LayoutChange::Forget { node }).unwrap_err();
+            let refused = cluster.change(0, Change::Forget { node }).unwrap_err();
             assert!(refused.contains("is still needed"), "{refused}");
         }
         cluster.run_ms(ms.max(100));
-        cluster.change(0, LayoutChange::Forget { node }).expect("it is forgotten");
+        cluster.change(0, Change::Forget { node }).expect("it is forgotten");
         assert_trimmed(&mut cluster);
         assert_eq!(cluster.members(), ((0..node.0).collect(), vec![]));
     }

@@ -1,7 +1,7 @@
 //! Tests work that time alone asks for. Neither load nor restarts may put it off.
 
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -53,7 +53,7 @@ fn offsets_expire_although_no_leader_stays_for_ten_minutes() {
     cluster.run_ms(3000);
     assert_eq!(cluster.committed_offset(cluster.leader(), "t"), 7);
     let to = NodeId((cluster.leader() as u32 + 1) % 3);
-    cluster.change(0, LayoutChange::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
+    cluster.change(0, Change::Transfer { group: RaftGroupId(0), to }).expect("it may lead");
     cluster.run_ms(12_000);
     assert_eq!(cluster.committed_offset(cluster.leader(), "t"), -1);
 }

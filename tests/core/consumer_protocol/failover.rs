@@ -4,7 +4,7 @@ use kafka_protocol::messages::ListGroupsRequest;
 
 use super::script::scripts;
 use hutong_core::metadata::placement::coordinator_of;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_testkit::Cluster;
@@ -215,7 +215,7 @@ fn a_group_that_goes_takes_no_other_coordinator_with_it() {
     let stays = RaftGroupId(2);
     // Each node leads one group, so that no leader has to change when a fourth node joins.
     for (group, to) in [(stays, NodeId(0)), (RaftGroupId(0), NodeId(2))] {
-        cluster.change(0, LayoutChange::Transfer { group, to }).expect("it may lead");
+        cluster.change(0, Change::Transfer { group, to }).expect("it may lead");
     }
     cluster.run_ms(2000);
     let names = (0..).map(|number| format!("readers-{number}"));
@@ -232,7 +232,7 @@ fn a_group_that_goes_takes_no_other_coordinator_with_it() {
     let waits = cluster.send(0, 2, &join(""));
     assert!(waits.within(&mut cluster, 100).is_none());
 
-    let change = LayoutChange::Add { node: NodeId(3), host: "3".into(), port: 9092 };
+    let change = Change::Add { node: NodeId(3), host: "3".into(), port: 9092 };
     cluster.change(0, change).expect("it is added");
     cluster.join(3);
     cluster.run_ms(10_000);

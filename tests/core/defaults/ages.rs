@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::moves::relocate;
 use hutong_core::shard::ShardConfig;
 use hutong_core::shard::boundary::ages::AgeNotes;
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_protocol::kafka::fetch::{ARRIVAL_TAG, UNDELAYED_TAG};
 use hutong_protocol::kafka::mirror::{CopiedRange, MIRROR_ACKS};
 use hutong_protocol::kafka::record_batch::{self, BatchProducer, build_batch};
@@ -317,7 +317,7 @@ fn a_node_that_joins_after_a_restore_spares_the_records_as_long_as_the_others() 
     let cluster = &mut restored(LEVELS[0]);
     cluster.skip_ms(12 * 3_600_000);
     assert_eq!(start_after(cluster, T, 0), 0);
-    cluster.change(0, LayoutChange::Add { node: NodeId(1), host: "1".into(), port: 9092 }).unwrap();
+    cluster.change(0, Change::Add { node: NodeId(1), host: "1".into(), port: 9092 }).unwrap();
     cluster.join(1);
     cluster.run_until(|it| it.leader_if_any().is_some() && it.members().0.contains(&1));
     cluster.hand_over(T, 1);

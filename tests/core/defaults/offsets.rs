@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest};
 
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_core::shard::report::lag::OffsetsFrom;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
@@ -361,7 +361,7 @@ fn the_log_start_comes_from_another_node_also_after_a_failover() {
 /// node is returned, too, and doesn't coordinate the group.
 fn with_new_partition_elsewhere() -> (Cluster, i32, usize) {
     let mut cluster = Cluster::start_with(3, |_, config| config.groups = 3);
-    cluster.change(0, LayoutChange::AddGroups { count: 3, copies: 1 }).expect("they are added");
+    cluster.change(0, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");
     cluster.run_ms(2000);
     let topic = create_topic("t", 1, 1, &[("retention.ms", "-1")]);
     assert_eq!(cluster.call(0, 7, &topic).topics[0].error_code, 0);

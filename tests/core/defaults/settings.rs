@@ -4,7 +4,7 @@ mod resets;
 
 use hutong_core::metadata::{Catalog, Command};
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
@@ -197,15 +197,13 @@ fn an_option_that_contradicts_a_command_does_not_keep_the_others_from_counting()
 fn the_options_of_an_added_node_count_and_those_of_a_removed_one_do_not() {
     let cluster = &mut started(3, FeatureLevel::NEWEST, &[(RETENTION, DAY)]);
     let node = NodeId(3);
-    cluster
-        .change(0, LayoutChange::Add { node, host: "3".into(), port: 9092 })
-        .expect("it is added");
+    cluster.change(0, Change::Add { node, host: "3".into(), port: 9092 }).expect("it is added");
     cluster.join(3);
     cluster.run_ms(3000);
     assert_has(cluster, RETENTION, DAY, START);
     restart(cluster, 3, &[(RETENTION, MONTH), (TIMEOUT, DAY)]);
     assert_has(cluster, RETENTION, MONTH, START);
-    cluster.change(0, LayoutChange::Remove { node }).expect("it is removed");
+    cluster.change(0, Change::Remove { node }).expect("it is removed");
     cluster.run_ms(3000);
     assert_has(cluster, RETENTION, DAY, START);
     // No other node has said anything of this setting.

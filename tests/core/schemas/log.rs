@@ -2,7 +2,7 @@
 
 use super::{append, appending, ask, insist, topic};
 use crate::moves::relocate;
-use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, RegistryTopic, SchemasWriter};
+use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, RegistryTopic, Writer};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::kafka::unpack::Unpacked;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
@@ -46,10 +46,7 @@ fn the_topic_is_only_created_on_demand_and_survives_a_restart() {
         assert!(cluster.catalog().topic(SCHEMAS_TOPIC.as_bytes()).is_none());
         assert_eq!(append(&mut cluster, 0, 0, "a"), LogAnswer::Appended, "{layout:?}");
         let made = topic(&mut cluster, 0);
-        assert_eq!(
-            (made.writer, made.restores, made.was_promoted),
-            (SchemasWriter::Registry, 0, false)
-        );
+        assert_eq!((made.writer, made.restores, made.was_promoted), (Writer::Registry, 0, false));
         cluster.restart_all();
         assert_eq!(topic(&mut cluster, 0), made);
         assert_eq!(read_all(&mut cluster, 0).0, ["a"]);

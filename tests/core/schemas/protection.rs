@@ -4,7 +4,7 @@ use kafka_protocol::protocol::Request;
 
 use super::{append, insist, topic};
 use hutong_core::metadata::Catalog;
-use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, SchemasWriter};
+use hutong_core::shard::boundary::schemas::{LogAnswer, LogRequest, Writer};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{BatchProducer, build_batch};
 use hutong_protocol::kafka::rights_fields::{self, Granted};
@@ -69,7 +69,7 @@ fn an_adopted_topic_takes_the_registry_behind_the_producers_that_it_had() {
     node.must(&create_topic(SCHEMAS_TOPIC, 1, 1, &[]));
     let producer = |base_sequence| BatchProducer { id: 7, epoch: 0, base_sequence };
     assert_eq!(produce_to(&mut node, SCHEMAS_TOPIC, producer(0)), ErrorCode::NONE);
-    assert_eq!(topic(&mut node.cluster, 0).writer, SchemasWriter::Clients);
+    assert_eq!(topic(&mut node.cluster, 0).writer, Writer::Clients);
     assert_eq!(code_of(&mut node, &set(OWN, MARKED.0, MARKED.1)), ErrorCode::INVALID_CONFIG);
     node.must(&set(OWN, COMPACT.0, COMPACT.1));
     node.must(&set(OWN, MARKED.0, MARKED.1));
@@ -83,7 +83,7 @@ fn a_copy_of_a_registry_becomes_one_with_its_promotion() {
     let two = create_topic(SCHEMAS_TOPIC, 2, 1, &[COMPACT, MARKED]);
     assert_eq!(code_of(&mut node, &two), ErrorCode::INVALID_CONFIG);
     node.must(&create_topic(SCHEMAS_TOPIC, 1, 1, &[COMPACT, MARKED, (MIRROR_SOURCE, "there")]));
-    assert_eq!(topic(&mut node.cluster, 0).writer, SchemasWriter::Mirror);
+    assert_eq!(topic(&mut node.cluster, 0).writer, Writer::Mirror);
     assert!(matches!(append(&mut node.cluster, 0, 0, "early"), LogAnswer::Refused(_)));
     node.must(&set(OWN, MIRROR_SOURCE, ""));
     assert!(topic(&mut node.cluster, 0).was_promoted);

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 
 use consumers::{Consumers, Member};
-use hutong_core::coordinator::GroupStore;
+use hutong_core::coordinator::Store;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::text;
@@ -18,7 +18,7 @@ const UNSTABLE: Result<i64, ErrorCode> = Err(ErrorCode::UNSTABLE_OFFSET_COMMIT);
 /// Checks that all replicas have the same consumer groups, also after a crash and after a stop.
 fn assert_stores_last(cluster: &mut Cluster) {
     let coordinator = cluster.group_of(FAR);
-    let stores = |cluster: &Cluster| -> Vec<GroupStore> {
+    let stores = |cluster: &Cluster| -> Vec<Store> {
         let groups = cluster.shards().filter_map(|(_, shard)| shard.groups().get(coordinator));
         groups.map(|group| group.log.stores.consumer_groups.clone()).collect()
     };

@@ -1,6 +1,6 @@
 //! Tests transactions whose groups have no node in common, move, or are lost.
 
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::trash_fields::Deletion;
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::Cluster;
@@ -47,7 +47,7 @@ fn trap_29_a_member_that_is_lost_for_good_holds_up_nobody_once_its_node_is_remov
         let delete = Deletion::Forced.tag(delete_topics(5, &["lone"]).with_timeout_ms(5000));
         assert_eq!(cluster.call(COORDINATOR, 5, &delete).responses[0].error_code, 0);
         assert_eq!(
-            cluster.change(COORDINATOR, LayoutChange::Remove { node: NodeId(node as u32) }),
+            cluster.change(COORDINATOR, Change::Remove { node: NodeId(node as u32) }),
             Ok(())
         );
         assert_eq!(producer.try_init(cluster), Ok(()));
@@ -59,14 +59,11 @@ fn an_open_transaction_moves_to_a_new_node_with_its_groups() {
     let cluster = &mut Layout::Nodes.start();
     let mut producer = Producer::start(cluster, Protocol::V1);
     assert_eq!(ALL.map(|to| producer.send(cluster, to, "a")), [0; 3]);
-    let add = LayoutChange::Add { node: NodeId(3), host: "3".into(), port: 9092 };
+    let add = Change::Add { node: NodeId(3), host: "3".into(), port: 9092 };
     assert_eq!(cluster.change(0, add), Ok(()));
     cluster.join(3);
     cluster.run_ms(3000);
-    assert_eq!(
-        cluster.change(0, LayoutChange::Remove { node: NodeId(COORDINATOR as u32) }),
-        Ok(())
-    );
+    assert_eq!(cluster.change(0, Change::Remove { node: NodeId(COORDINATOR as u32) }), Ok(()));
     cluster.until(30_000, |cluster| cluster.groups_of(COORDINATOR) == 0);
     if cluster.leader_of(NEAR) != 3 {
         cluster.hand_over(NEAR, 3);

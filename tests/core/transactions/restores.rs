@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::InitProducerIdRequest;
 
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::NodeId;
@@ -207,7 +207,7 @@ fn the_fence_lasts_through_a_restart_a_second_restore_and_a_move_to_a_new_node()
     cluster.elect();
     cluster.restart_all();
     assert_eq!(cluster.written(FAR), ["a", COMMIT]);
-    let add = LayoutChange::Add { node: NodeId(1), host: "1".into(), port: 9092 };
+    let add = Change::Add { node: NodeId(1), host: "1".into(), port: 9092 };
     assert_eq!(cluster.change(0, add), Ok(()));
     cluster.join(1);
     cluster.until(30_000, |cluster| cluster.groups_of(1) == 3);

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
-use hutong_protocol::kafka::admin_fields::{Certainty, LOSSES_TAG, Loss, LossCause};
+use hutong_core::shard::peers::wire::admin_call::Change;
+use hutong_protocol::kafka::admin_fields::{Cause, Certainty, LOSSES_TAG, Loss};
 use hutong_protocol::kafka::record_batch::{self, NewRecord, build_full_batch};
 use hutong_protocol::kafka::share::Verdict;
 use hutong_testkit::admin::{ALTER_CONFIGS, On, allow, replace, set};
@@ -82,8 +82,7 @@ fn start(cluster: &mut Cluster) -> i64 {
 fn assert_deletes(cluster: &mut Cluster, changes: &[Setting<'_>], count: u64) {
     let before = start(cluster);
     let topic = Some("t".to_owned());
-    let loss =
-        Loss { topic, cause: LossCause::Retention, records: count, certainty: Certainty::Exact };
+    let loss = Loss { topic, cause: Cause::Retention, records: count, certainty: Certainty::Exact };
     for node in 0..cluster.node_count() {
         let told = losses(cluster, node, changes);
         assert_eq!(told, Vec::from_iter((count > 0).then(|| loss.clone())), "node {node}");
@@ -221,10 +220,10 @@ fn compaction_and_the_gaps_that_it_leaves_make_the_count_a_bound() {
         told
     };
     let compact = (TOPIC, "cleanup.policy", "compact");
-    assert_eq!(told(&[compact]), Some((LossCause::Compaction, 5, Certainty::AtMost)));
+    assert_eq!(told(&[compact]), Some((Cause::Compaction, 5, Certainty::AtMost)));
     assert_eq!(told(&[(TOPIC, "retention.ms", TWO_DAYS)]), None);
     assert_eq!(told(&[(TOPIC, "min.compaction.lag.ms", TWO_DAYS)]), None);
-    let Some((LossCause::Retention, 3.., Certainty::AtMost)) =
+    let Some((Cause::Retention, 3.., Certainty::AtMost)) =
         told(&[(TOPIC, "cleanup.policy", UNSET)])
     else {
         panic!("retention begins when compaction ends")
@@ -237,7 +236,7 @@ fn a_topic_in_the_trash_counts_if_it_would_be_purged_or_lose_records() {
     let hold = "hutong.retention.hold";
     let told = |cluster: &mut Cluster, name, value| {
         let loss = losses(cluster, 0, &[(On::Cluster, name, value)]).pop();
-        loss.inspect(|loss| assert_eq!(loss.cause, LossCause::InTrash)).map(|loss| loss.records)
+        loss.inspect(|loss| assert_eq!(loss.cause, Cause::InTrash)).map(|loss| loss.records)
     };
     put(cluster, 3, 0);
     cluster.delete_topic(0, "t");
@@ -256,7 +255,7 @@ fn a_topic_in_the_trash_counts_if_it_would_be_purged_or_lose_records() {
 #[test]
 fn a_partition_without_a_leader_is_no_sign_that_nothing_is_lost() {
     let cluster = &mut Cluster::start(3);
-    cluster.change(0, LayoutChange::AddGroups { count: 3, copies: 1 }).expect("they are added");
+    cluster.change(0, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");
     assert_eq!(errors(&cluster.call(0, 7, &create_topic("t", 1, 1, &[]))), [0; 0]);
     cluster.run_ms(2000);
     let holder = cluster.leader_of(HERE);

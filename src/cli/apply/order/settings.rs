@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::apply::file::DeclaredSettings;
+use crate::apply::file::Settings;
 use hutong_core::metadata::first_settings::decides_deletions;
 use hutong_core::metadata::{Compaction, TopicConfig};
 
@@ -17,25 +17,21 @@ const DEFAULT_POLICY: &str = "log.cleanup.policy";
 /// The settings that were set for a cluster and for some of its topics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AllSettings {
-    pub cluster: DeclaredSettings,
-    pub topics: BTreeMap<String, DeclaredSettings>,
+    pub cluster: Settings,
+    pub topics: BTreeMap<String, Settings>,
 }
 
 /// One request that replaces the settings of a topic, or those of the cluster if `topic` is `None`.
 pub struct Alteration {
     pub topic: Option<String>,
-    pub old: DeclaredSettings,
-    pub new: DeclaredSettings,
+    pub old: Settings,
+    pub new: Settings,
 }
 
 /// The requests that lead from the settings `before` to the settings `after`, in a safe order. Both
 /// must have the same topics. `started` has the nodes' options, which count where the cluster has
 /// no value.
-pub fn between(
-    before: &AllSettings,
-    after: &AllSettings,
-    started: &DeclaredSettings,
-) -> Vec<Alteration> {
+pub fn between(before: &AllSettings, after: &AllSettings, started: &Settings) -> Vec<Alteration> {
     let old = &before.cluster;
     let new = &after.cluster;
     let rank = |cluster, key: &str| retention_rank(key, in_effect(cluster, started, key));
@@ -62,7 +58,7 @@ pub fn between(
         });
         late.push(Alteration { topic: Some(name.clone()), old: halfway, new: new.clone() });
     }
-    let of_cluster = |old: &DeclaredSettings, new: &DeclaredSettings| {
+    let of_cluster = |old: &Settings, new: &Settings| {
         vec![Alteration { topic: None, old: old.clone(), new: new.clone() }]
     };
     let stages = [
@@ -84,7 +80,7 @@ pub fn between(
 
 /// Adds those of the nodes' options to a cluster's settings that decide what is deleted, unless a
 /// value of the cluster hides them.
-pub fn add_keeping_options(cluster: &mut DeclaredSettings, started: BTreeMap<String, String>) {
+pub fn add_keeping_options(cluster: &mut Settings, started: BTreeMap<String, String>) {
     for (name, value) in started.into_iter().filter(|(name, _)| decides_deletions(name)) {
         cluster.0.entry(name).or_insert(value);
     }
@@ -92,21 +88,13 @@ pub fn add_keeping_options(cluster: &mut DeclaredSettings, started: BTreeMap<Str
 
 /// A mix of two sets of settings: the keys that `is_new` accepts come from `new`, and all other
 /// keys from `old`.
-fn mixed(
-    old: &DeclaredSettings,
-    new: &DeclaredSettings,
-    is_new: impl Fn(&str) -> bool,
-) -> DeclaredSettings {
+fn mixed(old: &Settings, new: &Settings, is_new: impl Fn(&str) -> bool) -> Settings {
     let kept = old.0.clone().into_iter().filter(|(key, _)| !is_new(key));
-    DeclaredSettings(kept.chain(new.0.clone().into_iter().filter(|(key, _)| is_new(key))).collect())
+    Settings(kept.chain(new.0.clone().into_iter().filter(|(key, _)| is_new(key))).collect())
 }
 
 /// The value of a cluster's setting, or else that of the nodes' options.
-fn in_effect<'a>(
-    cluster: &'a DeclaredSettings,
-    started: &'a DeclaredSettings,
-    key: &str,
-) -> Option<&'a str> {
+fn in_effect<'a>(cluster: &'a Settings, started: &'a Settings, key: &str) -> Option<&'a str> {
     cluster.0.get(key).or(started.0.get(key)).map(|value| value.trim())
 }
 

@@ -6,7 +6,7 @@ use proptest::sample::select;
 
 use super::rights::{self, Rights, RightsChange};
 use super::settings::{self, AllSettings};
-use crate::apply::file::DeclaredSettings;
+use crate::apply::file::Settings;
 use hutong_core::metadata::{
     BrokerConfig, ConfigChange, ForAllTopics, TopicConfig, default_of_all,
 };
@@ -33,11 +33,11 @@ const OF_TOPICS: [(&str, &[&str]); 11] = [
 
 fn some_of(
     choices: Vec<(&'static str, &'static [&'static str])>,
-) -> impl Strategy<Value = DeclaredSettings> {
+) -> impl Strategy<Value = Settings> {
     let each = choices.into_iter().map(|(key, values)| {
         prop::option::of(select(values).prop_map(move |value| (key.to_owned(), value.to_owned())))
     });
-    Vec::from_iter(each).prop_map(|chosen| DeclaredSettings(chosen.into_iter().flatten().collect()))
+    Vec::from_iter(each).prop_map(|chosen| Settings(chosen.into_iter().flatten().collect()))
 }
 
 fn any_settings() -> impl Strategy<Value = AllSettings> {
@@ -46,23 +46,22 @@ fn any_settings() -> impl Strategy<Value = AllSettings> {
     let cluster = some_of(defaults.chain([("hutong.retention.hold", BOOLEANS)]).collect());
     (cluster, some_of(OF_TOPICS.into()), some_of(OF_TOPICS.into())).prop_map(
         |(cluster, first, second)| {
-            let topics =
-                [("a", first), ("b", second), ("not in the file", DeclaredSettings::default())];
+            let topics = [("a", first), ("b", second), ("not in the file", Settings::default())];
             AllSettings { cluster, topics: topics.map(|(name, own)| (name.into(), own)).into() }
         },
     )
 }
 
 /// For each way in which a topic deletes records, the age or size up to which the topic keeps them.
-fn kept(state: &AllSettings, started: &DeclaredSettings, topic: &str) -> [i64; 8] {
-    let changes = |settings: &DeclaredSettings| {
+fn kept(state: &AllSettings, started: &Settings, topic: &str) -> [i64; 8] {
+    let changes = |settings: &Settings| {
         Vec::from_iter(
             settings.0.clone().into_iter().map(|(key, value)| (key, ConfigChange::Set(value))),
         )
     };
     let level = FeatureLevel::NEWEST;
     let in_effect =
-        DeclaredSettings(started.0.clone().into_iter().chain(state.cluster.0.clone()).collect());
+        Settings(started.0.clone().into_iter().chain(state.cluster.0.clone()).collect());
     let cluster = BrokerConfig::default().changed(&changes(&in_effect), true, level).unwrap();
     let all = ForAllTopics { level, defaults: &cluster.topic_defaults };
     let topic = TopicConfig::default().changed(&changes(&state.topics[topic]), true, all).unwrap();

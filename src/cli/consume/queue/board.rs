@@ -26,7 +26,7 @@ const OUTAGE_UNTIL_END: Duration = Duration::from_secs(600);
 
 /// A record that the worker holds, from its fetch until the broker has stored its acknowledgement.
 /// When records are only printed, one job has all records that a fetch got from a partition.
-pub struct HeldJob {
+pub struct Job {
     pub partition: i32,
     pub lease: Lease,
     pub fetched: Instant,
@@ -39,7 +39,7 @@ pub struct HeldJob {
     pub unread: Option<u64>,
 }
 
-impl HeldJob {
+impl Job {
     /// Whether the lock on the job's record must be renewed now. The first renewal on a new
     /// connection is due at once. It takes over the record locks that the worker held over a lost
     /// connection, and tells the broker to keep them if the new connection is lost too.
@@ -81,7 +81,7 @@ pub struct BoardState {
     /// The ids that the worker's topic had earlier. Each may come back from the trash.
     pub former_topics: Vec<TopicId>,
     pub brokers: BTreeMap<i32, Broker>,
-    pub jobs: BTreeMap<u64, HeldJob>,
+    pub jobs: BTreeMap<u64, Job>,
     /// The fetched jobs that wait for a thread to run them, oldest first.
     pending: VecDeque<PendingJob>,
     idle_runners: usize,
@@ -106,7 +106,7 @@ pub struct BoardState {
 }
 
 impl BoardState {
-    pub fn running(&self) -> impl Iterator<Item = &HeldJob> {
+    pub fn running(&self) -> impl Iterator<Item = &Job> {
         self.jobs.values().filter(|job| !job.is_done)
     }
 
@@ -260,15 +260,8 @@ impl Board {
         let lease = Lease::new(lock);
         let fetched = Instant::now();
         state.pending.push_back(PendingJob { id, records, lease: lease.clone() });
-        let job = HeldJob {
-            partition,
-            lease,
-            fetched,
-            renewed: sent,
-            to_send,
-            is_done: false,
-            unread: None,
-        };
+        let job =
+            Job { partition, lease, fetched, renewed: sent, to_send, is_done: false, unread: None };
         state.jobs.insert(id, job);
         self.has_job.notify_one();
     }

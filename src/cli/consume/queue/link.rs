@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
 
-use super::board::{Board, BoardState, Broker, HeldJob};
+use super::board::{Board, BoardState, Broker, Job};
 use crate::limits::CONSOLE_FETCH_BYTES;
 use hutong_client::cluster::Dialer;
 use hutong_client::queue::session::{Acknowledgement, ShareSession};
@@ -122,7 +122,7 @@ impl BrokerLink<'_> {
             {
                 let partitions = LedPartitions { topic, numbers: own.partitions.clone() };
                 let is_first = session.is_some_and(|session| !session.has_renewed);
-                let is_due = |job: &HeldJob| job.is_done || job.needs_renewal(is_first);
+                let is_due = |job: &Job| job.is_done || job.needs_renewal(is_first);
                 if !session.is_some_and(|session| partitions.are_open_in(session))
                     || jobs_in(&state, &partitions).any(|(_, job)| is_due(job))
                     || self.room(&state) > 0
@@ -333,8 +333,8 @@ impl BrokerLink<'_> {
 fn jobs_in<'s>(
     state: &'s BoardState,
     led: &LedPartitions,
-) -> impl Iterator<Item = (&'s u64, &'s HeldJob)> {
-    let is_own = |job: &HeldJob| {
+) -> impl Iterator<Item = (&'s u64, &'s Job)> {
+    let is_own = |job: &Job| {
         state.topic == Some(led.topic) && led.numbers.binary_search(&job.partition).is_ok()
     };
     state.jobs.iter().filter(move |(_, job)| is_own(job))

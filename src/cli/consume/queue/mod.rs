@@ -44,7 +44,6 @@ use crate::output::{StdoutClosed, plural};
 use board::Board;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::ClientError;
-use hutong_client::position::Position;
 use hutong_client::queue::describe::{Queues, queues, sum};
 use hutong_client::queue::member::QueueConsumer;
 use hutong_client::records::retry::{Interrupted, RetryTimeout, TICK, is_final};

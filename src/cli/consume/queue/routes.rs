@@ -12,7 +12,7 @@ use anyhow::Result;
 use super::board::{Board, BoardState};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::code_of;
-use hutong_client::records::leaders::{PartitionLeaders, REFRESH};
+use hutong_client::records::leaders::{Leaders, REFRESH};
 use hutong_client::records::retry::TICK;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::TopicId;
@@ -50,18 +50,18 @@ pub fn follow(board: &Board, mut cluster: Cluster, topic: &str, start: impl Fn(i
 /// Asks for the partitions' leaders, and ends the jobs of a deleted topic. A broker that starts or
 /// lags may not know a topic that exists. So the topic is only taken as deleted if a leader fails,
 /// and an up-to-date broker lacks the topic too.
-fn look_up(board: &Board, cluster: &mut Cluster, topic: &str) -> Result<PartitionLeaders> {
+fn look_up(board: &Board, cluster: &mut Cluster, topic: &str) -> Result<Leaders> {
     let state = board.lock();
     let has_failing_leader = state.leaders().any(|broker| broker.is_failing);
     let own = if has_failing_leader { state.topic } else { None };
     drop(state);
-    let leaders = PartitionLeaders::ask(cluster, topic, false);
-    if let Ok(PartitionLeaders { id: Some(id), .. }) = &leaders {
+    let leaders = Leaders::ask(cluster, topic, false);
+    if let Ok(Leaders { id: Some(id), .. }) = &leaders {
         board.lock().note_existence(*id);
     }
     let Some(own) = own.filter(|own| lacks(&leaders, *own)) else { return leaders };
     cluster.turn_to_up_to_date()?;
-    let leaders = PartitionLeaders::ask(cluster, topic, false);
+    let leaders = Leaders::ask(cluster, topic, false);
     if lacks(&leaders, own) {
         board.change(|state| state.note_deletion(own));
     }
@@ -70,7 +70,7 @@ fn look_up(board: &Board, cluster: &mut Cluster, topic: &str) -> Result<Partitio
 
 /// Whether a metadata answer says that the topic's name now belongs to another topic id, or to no
 /// topic.
-fn lacks(answer: &Result<PartitionLeaders>, own: TopicId) -> bool {
+fn lacks(answer: &Result<Leaders>, own: TopicId) -> bool {
     match answer {
         Ok(leaders) => leaders.id.is_some_and(|id| id != own),
         Err(error) => code_of(error) == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
@@ -87,7 +87,7 @@ fn interval(state: &BoardState) -> Duration {
 fn route(
     state: &mut BoardState,
     cluster: &Cluster,
-    leaders: &PartitionLeaders,
+    leaders: &Leaders,
     last_leaders: &mut BTreeMap<i32, i32>,
 ) -> Result<()> {
     let mut outcome = Ok(());

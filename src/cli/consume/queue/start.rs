@@ -5,13 +5,12 @@ use anyhow::{Result, ensure};
 use super::policy::has_safe_defaults;
 use crate::complain;
 use crate::consume::ConsumeArgs;
-use hutong_client::position::Position;
 use hutong_client::cluster::{Cluster, topic};
 use hutong_client::connection::code_of;
 use hutong_client::group::settings::settings;
 use hutong_client::position::Position;
 use hutong_client::queue::describe::{offer_starts, queues};
-use hutong_client::records::leaders::PartitionLeaders;
+use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
@@ -23,7 +22,7 @@ pub fn begin(
     args: &ConsumeArgs,
     group: &str,
     cluster: &mut Cluster,
-    leaders: &PartitionLeaders,
+    leaders: &Leaders,
     retry_timeout: &RetryTimeout,
 ) -> Result<()> {
     ensure!(
@@ -39,7 +38,7 @@ fn place(
     args: &ConsumeArgs,
     group: &str,
     cluster: &mut Cluster,
-    leaders: &PartitionLeaders,
+    leaders: &Leaders,
 ) -> Result<bool> {
     let name = &args.topics[0];
     let is_read = |cluster: &mut Cluster| {

@@ -12,13 +12,13 @@ use hutong_client::access::are_acls_on;
 use hutong_client::cluster::Cluster;
 use hutong_client::mirror::expiry::{Queued, holds_retention, kept_from};
 use hutong_client::mirror::groups::{self, Groups};
-use hutong_client::mirror::survey::{ClusterPair, Descent};
+use hutong_client::mirror::survey::{Descent, Pair};
 use hutong_client::queue::describe::SHARE;
-use hutong_client::records::leaders::PartitionLeaders;
+use hutong_client::records::leaders::Leaders;
 use hutong_client::rights::on_topics;
 use hutong_node::backup::extract::Chosen;
 use hutong_node::backup::restore::Expired;
-use hutong_node::backup::stored::StoredBackup;
+use hutong_node::backup::stored::Backup;
 use hutong_node::backup::topics::StoredTopic;
 use hutong_protocol::model::schemas::{REGISTRY_MARK, SCHEMAS_TOPIC};
 use hutong_protocol::model::text::printable;
@@ -63,7 +63,7 @@ pub fn names(
 }
 
 /// Fails if the cluster would show everybody the records that ACLs have guarded.
-pub fn acls(stored: &StoredBackup, target: &mut Cluster, args: &RestoreArgs) -> Result<()> {
+pub fn acls(stored: &Backup, target: &mut Cluster, args: &RestoreArgs) -> Result<()> {
     ensure!(
         args.no_acls || !stored.has_acls()? || are_acls_on(target.controller()?)?,
         "the backup has ACLs on and the cluster has them off, so every client could read the \
@@ -122,7 +122,7 @@ pub fn rights(target: &mut Cluster, names: &[String]) -> Result<()> {
 /// Fails if retention would delete records of these topics as soon as they are restored. `ends` has
 /// their partitions, and `groups` are those of the backup.
 pub fn retention(
-    pair: &mut ClusterPair,
+    pair: &mut Pair,
     topics: &[&Chosen],
     expired: &Expired,
     (ends, groups): (&AllEnds, &Groups),
@@ -166,8 +166,7 @@ pub fn retention(
 pub fn registry(all: &[StoredTopic], target: &mut Cluster, topics: &[Chosen]) {
     let Some(theirs) = all.iter().find(|topic| topic.name == SCHEMAS_TOPIC) else { return };
     // A login that may not see the topic can't compare, and is warned too.
-    let ours =
-        PartitionLeaders::find(target, SCHEMAS_TOPIC, false).ok().flatten().and_then(|own| own.id);
+    let ours = Leaders::find(target, SCHEMAS_TOPIC, false).ok().flatten().and_then(|own| own.id);
     let is_same = ours.is_some_and(|id| id.0 == theirs.id.into_bytes());
     if !is_same && topics.iter().all(|topic| topic.name != SCHEMAS_TOPIC) {
         complain(&format!(

@@ -21,7 +21,7 @@ use hutong_client::mirror::prefix_check::{Obstacle, SampledRecord, check_open_pr
 use hutong_client::mirror::relation::Relation;
 use hutong_client::mirror::run::{Mirror, Options};
 use hutong_client::mirror::settings::{follow, inherit_again};
-use hutong_client::mirror::survey::{ClusterPair, CopyState, PairEnds, SurveyedTopic, mirrored};
+use hutong_client::mirror::survey::{Ends, Pair, State, Topic, mirrored};
 use hutong_client::mirror::writer::trim;
 use hutong_client::topic::offsets::{held_back, offsets};
 use hutong_node::backup::extract::Chosen;
@@ -97,7 +97,7 @@ impl StallWatch {
 /// Restores the topics, and returns the names of those that an earlier run hadn't finished.
 /// `check_node` fails if the temporary node has ended.
 pub fn run(
-    mut pair: ClusterPair,
+    mut pair: Pair,
     chosen: &[Chosen],
     expired: &Expired,
     args: &RestoreArgs,
@@ -147,7 +147,7 @@ fn settled(
         let found = found.map_err(anyhow::Error::msg).context("can't read the backup")?;
         let source_start = found.earliest;
         let source_end = found.latest;
-        ends.insert(key, PairEnds { source_start, start: 0, end: 0, source_end });
+        ends.insert(key, Ends { source_start, start: 0, end: 0, source_end });
     }
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len().max(1)).sum();
     ensure!(ends.len() == partitions, "the backup's partitions aren't ready yet");
@@ -158,17 +158,14 @@ fn settled(
 }
 
 /// Returns the topics that are left to restore. Fails if another topic has one of their names.
-fn unfinished(pair: &mut ClusterPair, names: &[String]) -> Result<Vec<SurveyedTopic>> {
+fn unfinished(pair: &mut Pair, names: &[String]) -> Result<Vec<Topic>> {
     let mut topics = pair.survey(&|topic| has(names, topic.name))?;
     let taken = |name: &str| Hopeless(checks::taken(name).to_string());
     for topic in &topics {
-        ensure!(
-            !matches!(topic.state, CopyState::Open | CopyState::Stopped(_)),
-            taken(&topic.name)
-        );
+        ensure!(!matches!(topic.state, State::Open | State::Stopped(_)), taken(&topic.name));
     }
     // A topic that an earlier run has restored may have been deleted, and created again.
-    let promoted = topics.iter().filter(|topic| topic.state == CopyState::Promoted);
+    let promoted = topics.iter().filter(|topic| topic.state == State::Promoted);
     let parts = Vec::from_iter(promoted.flat_map(|topic| &topic.parts));
     if let Some(part) = parts.iter().find(|part| part.copy.is_none()) {
         bail!(taken(part.topic()));
@@ -183,13 +180,13 @@ fn unfinished(pair: &mut ClusterPair, names: &[String]) -> Result<Vec<SurveyedTo
         }
     }
     ensure!(topics.len() == names.len(), Hopeless("no topic can have such a name".into()));
-    topics.retain(|topic| topic.state != CopyState::Promoted);
+    topics.retain(|topic| topic.state != State::Promoted);
     Ok(topics)
 }
 
 /// Creates the copies, or gives those of an earlier run their settings. None is created if the
 /// cluster would refuse one.
-fn create(pair: &mut ClusterPair, topics: &mut [SurveyedTopic]) -> Result<()> {
+fn create(pair: &mut Pair, topics: &mut [Topic]) -> Result<()> {
     for topic in topics.iter_mut().filter(|topic| !topic.state.is_copy()) {
         let Some(replicas) = topic.replicas else { continue };
         if !follow(pair, &[&*topic], "", true)?.failed.is_empty() {
@@ -200,7 +197,7 @@ fn create(pair: &mut ClusterPair, topics: &mut [SurveyedTopic]) -> Result<()> {
             }
         }
     }
-    let (copies, new): (Vec<&SurveyedTopic>, Vec<&SurveyedTopic>) =
+    let (copies, new): (Vec<&Topic>, Vec<&Topic>) =
         topics.iter().partition(|topic| topic.state.is_copy());
     for (topics, is_dry) in [(&new, true), (&new, false), (&copies, false)] {
         if let Some((name, why)) = follow(pair, topics, "", is_dry)?.failed.pop_first() {
@@ -212,7 +209,7 @@ fn create(pair: &mut ClusterPair, topics: &mut [SurveyedTopic]) -> Result<()> {
 
 /// Copies the records and the groups into the copies, and opens them to producers.
 fn fill(
-    mut pair: ClusterPair,
+    mut pair: Pair,
     names: &[String],
     args: &RestoreArgs,
     check_node: &mut dyn FnMut() -> Result<()>,
@@ -243,12 +240,12 @@ fn fill(
 }
 
 /// Reads the topics of both clusters. Fails unless the cluster has a copy of each.
-fn copies(pair: &mut ClusterPair, names: &[String]) -> Result<Vec<SurveyedTopic>> {
+fn copies(pair: &mut Pair, names: &[String]) -> Result<Vec<Topic>> {
     let topics = pair.survey(&|topic| has(names, topic.name))?;
-    for SurveyedTopic { name, state, parts, partitions, .. } in &topics {
+    for Topic { name, state, parts, partitions, .. } in &topics {
         match state {
-            CopyState::Mirrored if parts.len() == *partitions => {}
-            CopyState::Open | CopyState::Promoted | CopyState::Stopped(_) => {
+            State::Mirrored if parts.len() == *partitions => {}
+            State::Open | State::Promoted | State::Stopped(_) => {
                 bail!(Hopeless(checks::taken(name).to_string()))
             }
             _ => bail!("the cluster lacks the new topic {}", name.as_str()),
@@ -302,13 +299,12 @@ fn copy_records(
 }
 
 /// Fails unless each copy begins and ends where its partition in the backup does.
-fn whole_ends(pair: &mut ClusterPair, names: &[String]) -> Result<AllEnds> {
+fn whole_ends(pair: &mut Pair, names: &[String]) -> Result<AllEnds> {
     let topics = copies(pair, names)?;
     let parts = mirrored(&topics);
     let ends = checked_ends(pair, &parts)?;
     let known = || parts.iter().copied().zip(ends.iter().copied());
-    if let Some((part, PairEnds { end, source_end, .. })) = known().find(|(_, ends)| ends.lag() > 0)
-    {
+    if let Some((part, Ends { end, source_end, .. })) = known().find(|(_, ends)| ends.lag() > 0) {
         bail!("{part} is copied up to offset {end} of {source_end}");
     }
     trim(&mut pair.target, known())?;
@@ -317,7 +313,7 @@ fn whole_ends(pair: &mut ClusterPair, names: &[String]) -> Result<AllEnds> {
 
 /// Gives the backup's groups their offsets and queues in these partitions. Their offsets in other
 /// topics stay as they are.
-fn copy_groups(pair: &mut ClusterPair, ends: &AllEnds, args: &RestoreArgs) -> Result<()> {
+fn copy_groups(pair: &mut Pair, ends: &AllEnds, args: &RestoreArgs) -> Result<()> {
     let sides = Sides::read(pair, &|id| args.has_group(id))?;
     let bounds = bounds(ends);
     let notes = groups::copy_settings(pair, &sides, &bounds, Wins::Target)?;

@@ -25,9 +25,9 @@ use crate::settings::Setting;
 use crate::stored::{StoredArgs, ago, identity, named};
 use hutong_client::cluster::ConnectArgs;
 use hutong_client::command_line::UsageError;
-use hutong_client::mirror::survey::{ClusterPair, Descent, check_target, descents};
+use hutong_client::mirror::survey::{Descent, Pair, check_target, descents};
 use hutong_node::backup::extract::{Chosen, Extract};
-use hutong_node::backup::stored::{BackupKind, StoredBackup};
+use hutong_node::backup::stored::{Backup, Kind};
 use hutong_protocol::model::letters::PREFIX;
 use node::TemporaryNode;
 
@@ -167,28 +167,24 @@ pub fn run(connect: &ConnectArgs, args: &RestoreArgs) -> Result<()> {
     let extracted = stored.extract(&extract, &node.data_dir(), &mut progress)?;
     drop(line);
     let source = node.start(&extracted, bucket, args.wait.limit())?;
-    let mut pair = ClusterPair::new(source, connect()?);
+    let mut pair = Pair::new(source, connect()?);
     pair.source_name = Some(source_name);
     let restored = copy::run(pair, topics, &extracted.expired, args, &mut || node.check());
     let restored = restored.map_err(|error| with_missing_packs(error, &stored, topics))?;
     topics.iter().try_for_each(|topic| print(&outcome(topic, restored.contains(&topic.name), args)))
 }
 
-fn with_age(stored: &StoredBackup) -> String {
+fn with_age(stored: &Backup) -> String {
     match &stored.kind {
-        BackupKind::Cluster(contents) => {
+        Kind::Cluster(contents) => {
             format!("{}, made {}", named(stored), ago(contents.made_at_ms))
         }
-        BackupKind::Node(_) => named(stored),
+        Kind::Node(_) => named(stored),
     }
 }
 
 /// Names the likely cause if the copy of a tiered topic has stalled.
-fn with_missing_packs(
-    error: anyhow::Error,
-    stored: &StoredBackup,
-    topics: &[Chosen],
-) -> anyhow::Error {
+fn with_missing_packs(error: anyhow::Error, stored: &Backup, topics: &[Chosen]) -> anyhow::Error {
     let may_be_cause = error.downcast_ref().is_some_and(copy::Unfinished::has_stalled)
         && topics.iter().any(|topic| topic.stored.has_packs);
     let backup = stored.in_bucket.as_ref().filter(|_| may_be_cause);

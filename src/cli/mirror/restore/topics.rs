@@ -7,13 +7,13 @@ use super::{BACKUP, RestoreArgs};
 use crate::output::{human_count, human_plural, print_as, table};
 use crate::stored::{ago, described, named};
 use hutong_node::backup::extract::Chosen;
-use hutong_node::backup::stored::StoredBackup;
+use hutong_node::backup::stored::Backup;
 use hutong_node::backup::topics::StoredTopic;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::words::nearest;
 
 /// Prints the topics of a backup.
-pub fn list(stored: &StoredBackup, is_json: bool) -> Result<()> {
+pub fn list(stored: &Backup, is_json: bool) -> Result<()> {
     let all = stored.topics()?;
     let json = |topic: &StoredTopic| {
         json!({
@@ -49,7 +49,7 @@ pub fn list(stored: &StoredBackup, is_json: bool) -> Result<()> {
 
 /// Finds the topics that the options name among `all` of the backup, and gives them these names.
 pub fn choose(
-    stored: &StoredBackup,
+    stored: &Backup,
     all: &[StoredTopic],
     args: &RestoreArgs,
     new_names: Vec<String>,

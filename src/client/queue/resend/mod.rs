@@ -16,11 +16,11 @@ use self::replaced::CurrentValues;
 use super::bookmark::{Bookmark, ResentLetters};
 use super::describe::{Queues, queues};
 use super::leaders::Led;
-use crate::cluster::{Cluster, PartitionName, topic};
+use crate::cluster::{Cluster, Key, topic};
 use crate::connection::{check, code_of};
 use crate::produce::{OutgoingRecord, Receipts, SendOptions, Sender};
 use crate::records::FETCH_DECOMPRESSED_BYTES_MAX;
-use crate::records::leaders::PartitionLeaders;
+use crate::records::leaders::Leaders;
 use crate::records::retry::RetryTimeout;
 use crate::records::{FetchOptions, Fetched, Record, fetch};
 use crate::topic::offsets::{EARLIEST, Ends, list_offsets, offsets};
@@ -182,8 +182,7 @@ impl<'a> Resender<'a> {
             let read = match bookmark.take() {
                 Some(read) => read,
                 None => {
-                    at.leader =
-                        PartitionLeaders::ask(self.cluster, topic, false)?.of(*partition)?;
+                    at.leader = Leaders::ask(self.cluster, topic, false)?.of(*partition)?;
                     Bookmark::read(self.cluster, self.group)?
                 }
             };
@@ -262,7 +261,7 @@ impl<'a> Resender<'a> {
     /// that late.
     fn offset_at(&mut self, name: &str, partition: i32, time: i64) -> Result<i64> {
         self.retry_timeout.retry(|| {
-            let leader = PartitionLeaders::ask(self.cluster, name, false)?.of(partition)?;
+            let leader = Leaders::ask(self.cluster, name, false)?.of(partition)?;
             let mut all =
                 list_offsets(self.cluster, leader, &[(topic(name), partition)], time, false)?;
             let (_, answer) = all.pop_first().context("the answer names no partition")?;
@@ -273,7 +272,7 @@ impl<'a> Resender<'a> {
     /// Fetches dead letters once from the start of `offsets`, and sends their records back.
     fn resend_some(
         &mut self,
-        (letters, partition): &PartitionName,
+        (letters, partition): &Key,
         offsets: Range<i64>,
         progress: &ResentLetters,
     ) -> Result<()> {
@@ -303,7 +302,7 @@ impl<'a> Resender<'a> {
         let wait = Duration::from_millis(500);
         let options = FetchOptions { wait, bytes, committed_only: false, is_delayed: false };
         self.retry_timeout.retry(|| {
-            let leader = PartitionLeaders::ask(self.cluster, topic, false)?.of(partition)?;
+            let leader = Leaders::ask(self.cluster, topic, false)?.of(partition)?;
             let mut all =
                 fetch(self.cluster.broker(leader)?, topic, &[(partition, offset)], options)?;
             let fetched = all.pop().context("the answer names no partition")?;
@@ -319,7 +318,7 @@ impl<'a> Resender<'a> {
         let topic = &letters[0].origin.topic;
         // The topic is looked up first, because producing to a deleted topic would create it again.
         let Some(leaders) =
-            self.retry_timeout.retry(|| PartitionLeaders::find(self.cluster, topic, false))?
+            self.retry_timeout.retry(|| Leaders::find(self.cluster, topic, false))?
         else {
             // The bookmark must stay before letters that can still be sent.
             let deleted = self.retry_timeout.retry(|| trash(self.cluster))?.topics;

@@ -2,8 +2,8 @@
 
 use super::group::ClassicGroupState;
 use super::join::check_member;
-use super::words::{ClassicRefusal, MemberRef};
-use super::{Classic, ClassicContext, ClassicGroup};
+use super::words::{Fault, MemberRef};
+use super::{Classic, ClassicGroup, Context};
 use hutong_protocol::model::time::Time;
 
 impl ClassicGroup {
@@ -11,23 +11,23 @@ impl ClassicGroup {
     ///
     /// # Errors
     /// The fault tells the member to join again, or to join as a new member.
-    pub fn heartbeat(&mut self, now: Time, member: &MemberRef) -> Result<(), ClassicRefusal> {
+    pub fn heartbeat(&mut self, now: Time, member: &MemberRef) -> Result<(), Fault> {
         self.check_generation(member)?;
         if self.state == ClassicGroupState::Empty {
-            return Err(ClassicRefusal::UnknownMember);
+            return Err(Fault::UnknownMember);
         }
         self.beat(now, &member.member_id);
         match self.state {
-            ClassicGroupState::PreparingRebalance => Err(ClassicRefusal::RebalanceInProgress),
+            ClassicGroupState::PreparingRebalance => Err(Fault::RebalanceInProgress),
             _ => Ok(()),
         }
     }
 
     /// Checks that a request names a member and the current generation.
-    pub(crate) fn check_generation(&self, member: &MemberRef) -> Result<(), ClassicRefusal> {
+    pub(crate) fn check_generation(&self, member: &MemberRef) -> Result<(), Fault> {
         check_member(self, &member.member_id, member.instance_id.as_deref())?;
         if self.generation != member.generation {
-            return Err(ClassicRefusal::IllegalGeneration);
+            return Err(Fault::IllegalGeneration);
         }
         Ok(())
     }
@@ -46,16 +46,16 @@ impl ClassicGroup {
     ///
     /// # Errors
     /// The reason why the member may not commit offsets.
-    pub fn may_commit(&mut self, now: Time, member: &MemberRef) -> Result<(), ClassicRefusal> {
+    pub fn may_commit(&mut self, now: Time, member: &MemberRef) -> Result<(), Fault> {
         if self.state == ClassicGroupState::Empty && member.generation < 0 {
             return Ok(());
         }
         if member.generation < 0 && member.member_id.is_empty() && member.instance_id.is_none() {
-            return Err(ClassicRefusal::UnknownMember);
+            return Err(Fault::UnknownMember);
         }
         self.check_generation(member)?;
         if self.state == ClassicGroupState::CompletingRebalance {
-            return Err(ClassicRefusal::RebalanceInProgress);
+            return Err(Fault::RebalanceInProgress);
         }
         self.beat(now, &member.member_id);
         Ok(())
@@ -69,15 +69,15 @@ impl Classic<'_> {
     /// If there is no such member.
     pub fn leave(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         group: &str,
         member_id: &str,
         instance_id: Option<&str>,
-    ) -> Result<(), ClassicRefusal> {
+    ) -> Result<(), Fault> {
         let (id, group) = self.find(group)?;
         let member_id = match instance_id {
             Some(instance) if member_id.is_empty() => {
-                group.instance(instance).ok_or(ClassicRefusal::UnknownMember)?.to_owned()
+                group.instance(instance).ok_or(Fault::UnknownMember)?.to_owned()
             }
             _ => member_id.to_owned(),
         };

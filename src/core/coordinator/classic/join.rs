@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::group::{ClassicGroup, ClassicGroupState, LiveMember, said_bytes};
 use super::restart::needs_rebalance;
-use super::words::{ClassicAnswer, ClassicRefusal, Join, Joined, JoinedMember};
-use super::{Classic, ClassicContext, GroupFollowUp};
+use super::words::{Answer, Fault, Join, Joined, JoinedMember};
+use super::{Classic, Context, GroupFollowUp};
 use crate::coordinator::room::has_room;
 use hutong_protocol::limits::{CONSUMER_GROUP_BYTES_MAX, GIVEN_MEMBER_IDS_MAX};
 
@@ -17,19 +17,19 @@ const NEWCOMER_TIMEOUT: Duration = Duration::from_secs(300);
 impl Classic<'_> {
     /// Handles JoinGroup. The answer comes when the rebalance is complete, or at once if the
     /// request is refused or needs no rebalance.
-    pub fn join(&mut self, context: ClassicContext<'_>, join: Join) {
+    pub fn join(&mut self, context: Context<'_>, join: Join) {
         let caller = join.caller;
         let member_id = join.member_id.clone();
         if let Err(fault) = self.try_join(context, join) {
             let refused = Joined::refused(fault, member_id);
-            self.answer(Some(caller), || ClassicAnswer::Join(refused));
+            self.answer(Some(caller), || Answer::Join(refused));
         }
         self.forget_oldest_given(context);
     }
 
     /// Forgets the oldest member ids that were given to clients but never used, so that they don't
     /// fill the memory or take the places of real members.
-    fn forget_oldest_given(&mut self, context: ClassicContext<'_>) {
+    fn forget_oldest_given(&mut self, context: Context<'_>) {
         while self.given.len() > GIVEN_MEMBER_IDS_MAX
             && let Some((id, member_id)) = self.given.pop_front()
         {
@@ -41,14 +41,14 @@ impl Classic<'_> {
         }
     }
 
-    fn try_join(&mut self, context: ClassicContext<'_>, join: Join) -> Result<(), ClassicRefusal> {
+    fn try_join(&mut self, context: Context<'_>, join: Join) -> Result<(), Fault> {
         let settings = context.settings;
         let bounds = settings.session_timeout_min..=settings.session_timeout_max;
         if !bounds.contains(&join.session_timeout) {
-            return Err(ClassicRefusal::InvalidSessionTimeout);
+            return Err(Fault::InvalidSessionTimeout);
         }
         if !join.member_id.is_empty() && self.find(&join.group).is_err() {
-            return Err(ClassicRefusal::UnknownMember);
+            return Err(Fault::UnknownMember);
         }
         let id = self.find_or_make(context, &join.group)?;
         let result = self.join_group(context, &id, join);
@@ -57,22 +57,17 @@ impl Classic<'_> {
         result
     }
 
-    fn join_group(
-        &mut self,
-        context: ClassicContext<'_>,
-        id: &Rc<str>,
-        join: Join,
-    ) -> Result<(), ClassicRefusal> {
+    fn join_group(&mut self, context: Context<'_>, id: &Rc<str>, join: Join) -> Result<(), Fault> {
         let group = self.at(id);
         let full = || has_no_room(group, &join, context.settings.members_max);
         if full() {
             if !join.member_id.is_empty() {
                 self.drop_member(context, id, &join.member_id);
             }
-            return Err(ClassicRefusal::GroupFull);
+            return Err(Fault::GroupFull);
         }
         if !group.accepts(&join.protocol_type, &join.protocols) {
-            return Err(ClassicRefusal::InconsistentProtocol);
+            return Err(Fault::InconsistentProtocol);
         }
         let before = group.said_bytes_of(join.replaces(group));
         let says = join.said_bytes();
@@ -81,7 +76,7 @@ impl Classic<'_> {
         if group.said_bytes() - before + says > CONSUMER_GROUP_BYTES_MAX
             || !(is_held || has_room(context, is_new))
         {
-            return Err(ClassicRefusal::GroupFull);
+            return Err(Fault::GroupFull);
         }
         if join.member_id.is_empty() {
             self.join_first(context, id, join);
@@ -90,7 +85,7 @@ impl Classic<'_> {
         self.join_again(context, id, join)
     }
 
-    fn join_first(&mut self, context: ClassicContext<'_>, id: &Rc<str>, join: Join) {
+    fn join_first(&mut self, context: Context<'_>, id: &Rc<str>, join: Join) {
         let new_id = join.new_member_id.clone();
         let instance = join.instance_id.as_deref();
         let group = self.at(id);
@@ -104,19 +99,14 @@ impl Classic<'_> {
             group.expect(new_id.clone(), forget_at);
             self.given.push_back((Rc::clone(id), new_id.clone()));
             self.groups.wake_at(id, forget_at);
-            let refused = Joined::refused(ClassicRefusal::MemberIdRequired, new_id);
-            self.answer(Some(join.caller), || ClassicAnswer::Join(refused));
+            let refused = Joined::refused(Fault::MemberIdRequired, new_id);
+            self.answer(Some(join.caller), || Answer::Join(refused));
         } else {
             self.add_member(context, id, new_id, join);
         }
     }
 
-    fn join_again(
-        &mut self,
-        context: ClassicContext<'_>,
-        id: &Rc<str>,
-        join: Join,
-    ) -> Result<(), ClassicRefusal> {
+    fn join_again(&mut self, context: Context<'_>, id: &Rc<str>, join: Join) -> Result<(), Fault> {
         let group = self.at(id);
         if join.instance_id.is_none() && group.pending().contains_key(&join.member_id) {
             let member_id = join.member_id.clone();
@@ -128,7 +118,7 @@ impl Classic<'_> {
         let leads = group.leader.as_deref() == Some(&join.member_id);
         let same = member.protocols == join.protocols;
         match group.state {
-            ClassicGroupState::Empty => return Err(ClassicRefusal::UnknownMember),
+            ClassicGroupState::Empty => return Err(Fault::UnknownMember),
             // A member that repeats its join while the rebalance completes may have missed the
             // answer. In a stable group, only the leader starts a rebalance by joining with
             // unchanged metadata.
@@ -142,16 +132,10 @@ impl Classic<'_> {
     /// Answers a member that joins again with the current generation.
     fn tell_again(&mut self, id: &Rc<str>, join: &Join) {
         let joined = self.at(id).joined(&join.member_id);
-        self.answer(Some(join.caller), || ClassicAnswer::Join(joined));
+        self.answer(Some(join.caller), || Answer::Join(joined));
     }
 
-    fn add_member(
-        &mut self,
-        context: ClassicContext<'_>,
-        id: &Rc<str>,
-        member_id: String,
-        join: Join,
-    ) {
+    fn add_member(&mut self, context: Context<'_>, id: &Rc<str>, member_id: String, join: Join) {
         let deadline = context.now.time + NEWCOMER_TIMEOUT;
         let group = self.at(id);
         if group.members().is_empty() {
@@ -177,7 +161,7 @@ impl Classic<'_> {
         self.prepare_rebalance(context, id);
     }
 
-    fn update_member(&mut self, context: ClassicContext<'_>, id: &Rc<str>, join: Join) {
+    fn update_member(&mut self, context: Context<'_>, id: &Rc<str>, join: Join) {
         self.renew(id, &join.member_id.clone(), join);
         self.prepare_rebalance(context, id);
     }
@@ -192,18 +176,12 @@ impl Classic<'_> {
         member.rebalance_timeout = join.rebalance_timeout;
         member.deadline = None;
         // If a member has two requests waiting, its client no longer waits for the older one.
-        let refused = Joined::refused(ClassicRefusal::UnknownMember, member_id.to_owned());
-        self.answer(before, || ClassicAnswer::Join(refused));
+        let refused = Joined::refused(Fault::UnknownMember, member_id.to_owned());
+        self.answer(before, || Answer::Join(refused));
     }
 
     /// A static member returns with a new id. Requests with its old id are fenced.
-    fn replace_static(
-        &mut self,
-        context: ClassicContext<'_>,
-        id: &Rc<str>,
-        old_id: &str,
-        join: Join,
-    ) {
+    fn replace_static(&mut self, context: Context<'_>, id: &Rc<str>, old_id: &str, join: Join) {
         let new_id = join.new_member_id.clone();
         let group = self.at(id);
         let old_leader = group.leader.clone().unwrap_or_default();
@@ -212,9 +190,9 @@ impl Classic<'_> {
         let joining = group.set_joining(old_id, None);
         let syncing = group.member_mut(old_id).and_then(|member| member.syncing.take());
         group.rename(old_id, new_id.clone());
-        let fenced = Joined::refused(ClassicRefusal::FencedInstance, old_id.to_owned());
-        self.answer(joining, || ClassicAnswer::Join(fenced));
-        self.answer(syncing, || ClassicAnswer::Sync(Err(ClassicRefusal::FencedInstance)));
+        let fenced = Joined::refused(Fault::FencedInstance, old_id.to_owned());
+        self.answer(joining, || Answer::Join(fenced));
+        self.answer(syncing, || Answer::Sync(Err(Fault::FencedInstance)));
         let caller = join.caller;
         let skips = join.skips_assignment;
         let until = context.now.time + join.session_timeout;
@@ -237,7 +215,7 @@ impl Classic<'_> {
         }
         let state = group.to_stored();
         self.groups.wake_at(id, until);
-        self.record(id, state, GroupFollowUp::Answer(caller, ClassicAnswer::Join(joined)));
+        self.record(id, state, GroupFollowUp::Answer(caller, Answer::Join(joined)));
     }
 }
 
@@ -282,15 +260,15 @@ pub(super) fn check_member(
     group: &ClassicGroup,
     member_id: &str,
     instance_id: Option<&str>,
-) -> Result<(), ClassicRefusal> {
+) -> Result<(), Fault> {
     if let Some(instance_id) = instance_id {
         match group.instance(instance_id) {
-            None => return Err(ClassicRefusal::UnknownMember),
-            Some(current) if current != member_id => return Err(ClassicRefusal::FencedInstance),
+            None => return Err(Fault::UnknownMember),
+            Some(current) if current != member_id => return Err(Fault::FencedInstance),
             Some(_) => {}
         }
     }
-    group.member(member_id).map(drop).ok_or(ClassicRefusal::UnknownMember)
+    group.member(member_id).map(drop).ok_or(Fault::UnknownMember)
 }
 
 impl ClassicGroup {

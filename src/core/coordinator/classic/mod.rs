@@ -18,9 +18,9 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use super::outbox::{GroupFollowUp, GroupOutbox};
-use super::record::{ClassicState, GroupRecord};
+use super::record::{ClassicState, Record};
 use super::registry::{LiveGroup, Registry};
-use super::store::{GroupStore, StoredGroup};
+use super::store::{Store, StoredGroup};
 use hutong_protocol::model::time::Now;
 
 pub mod group;
@@ -37,16 +37,15 @@ mod tests;
 
 pub use group::{ClassicGroup, ClassicGroupState, LiveMember};
 pub use words::{
-    Caller, ClassicAnswer, ClassicRefusal, GroupSettings, Join, Joined, JoinedMember, MemberRef,
-    Sync, Synced,
+    Answer, Caller, Fault, GroupSettings, Join, Joined, JoinedMember, MemberRef, Sync, Synced,
 };
 
 /// The time, the settings and the stored state that the coordinator needs to handle an event.
 #[derive(Clone, Copy)]
-pub struct ClassicContext<'a> {
+pub struct Context<'a> {
     pub now: Now,
     pub settings: &'a GroupSettings,
-    pub store: &'a GroupStore,
+    pub store: &'a Store,
     /// `Coordinator::held_bytes` before the event.
     pub held_bytes: usize,
 }
@@ -65,7 +64,7 @@ impl Classic<'_> {
     /// were assigned there. `then` is done once all that is recorded.
     pub(crate) fn adopt(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         id: &str,
         group: ClassicGroup,
         then: GroupFollowUp,
@@ -84,31 +83,27 @@ impl Classic<'_> {
     pub fn let_go(&mut self, id: &str) {
         let Some(LiveGroup::Classic(group)) = self.groups.get_mut(id) else { return };
         for (member_id, member) in group.members_mut() {
-            let fault = ClassicRefusal::RebalanceInProgress;
+            let fault = Fault::RebalanceInProgress;
             if let Some(caller) = member.joining.take() {
                 let refused = Joined::refused(fault, member_id.clone());
-                self.outbox.answer(caller, ClassicAnswer::Join(refused));
+                self.outbox.answer(caller, Answer::Join(refused));
             }
             if let Some(caller) = member.syncing.take() {
-                self.outbox.answer(caller, ClassicAnswer::Sync(Err(fault)));
+                self.outbox.answer(caller, Answer::Sync(Err(fault)));
             }
         }
     }
 
     /// Looks up a live classic group, and the shared copy of its id.
-    fn find(&self, id: &str) -> Result<(Rc<str>, &ClassicGroup), ClassicRefusal> {
-        let id = self.groups.id(id).ok_or(ClassicRefusal::UnknownMember)?;
-        let group = self.groups.classic(&id).ok_or(ClassicRefusal::UnknownMember)?;
+    fn find(&self, id: &str) -> Result<(Rc<str>, &ClassicGroup), Fault> {
+        let id = self.groups.id(id).ok_or(Fault::UnknownMember)?;
+        let group = self.groups.classic(&id).ok_or(Fault::UnknownMember)?;
         Ok((id, group))
     }
 
     /// Returns the id of the classic group to join. If that group isn't live, makes it from its
     /// earlier state, or as a new group.
-    fn find_or_make(
-        &mut self,
-        context: ClassicContext<'_>,
-        id: &str,
-    ) -> Result<Rc<str>, ClassicRefusal> {
+    fn find_or_make(&mut self, context: Context<'_>, id: &str) -> Result<Rc<str>, Fault> {
         let stored = context.store.group(id);
         let (classic, modern) = match self.groups.get(id) {
             Some(LiveGroup::Classic(_)) => return self.find(id).map(|(id, _)| id),
@@ -116,7 +111,7 @@ impl Classic<'_> {
             None => (stored.and_then(StoredGroup::classic), stored.and_then(StoredGroup::modern)),
         };
         if stored.is_none() && self.groups.is_full(context.store) {
-            return Err(ClassicRefusal::TooManyGroups);
+            return Err(Fault::TooManyGroups);
         }
         let mut group = ClassicGroup::empty(classic);
         group.past = modern.cloned().map(Box::new);
@@ -134,12 +129,12 @@ impl Classic<'_> {
     /// Appends the state of a group.
     fn record(&mut self, id: &Rc<str>, state: ClassicState, then: GroupFollowUp) {
         self.at(id).past = None;
-        let record = GroupRecord::Classic { group: id.to_string(), state };
+        let record = Record::Classic { group: id.to_string(), state };
         let number = self.outbox.propose(record, then);
         self.groups.recorded(id, number);
     }
 
-    fn answer(&mut self, caller: Option<Caller>, answer: impl FnOnce() -> ClassicAnswer) {
+    fn answer(&mut self, caller: Option<Caller>, answer: impl FnOnce() -> Answer) {
         if let Some(caller) = caller {
             self.outbox.answer(caller, answer());
         }

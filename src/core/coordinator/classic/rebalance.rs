@@ -4,17 +4,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::group::ClassicGroupState;
-use super::words::{ClassicAnswer, ClassicRefusal, Joined};
-use super::{Classic, ClassicContext, GroupFollowUp};
+use super::words::{Answer, Fault, Joined};
+use super::{Classic, Context, GroupFollowUp};
 
 impl Classic<'_> {
     /// Asks all members to join again, unless that is under way. If all have joined, completes the
     /// rebalance.
-    pub(super) fn prepare_rebalance(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
+    pub(super) fn prepare_rebalance(&mut self, context: Context<'_>, id: &Rc<str>) {
         let group = self.at(id);
         if group.state != ClassicGroupState::PreparingRebalance {
             if group.state == ClassicGroupState::CompletingRebalance {
-                self.refuse_syncs(context, id, ClassicRefusal::RebalanceInProgress);
+                self.refuse_syncs(context, id, Fault::RebalanceInProgress);
             }
             self.begin_rebalance(context, id);
         }
@@ -22,13 +22,13 @@ impl Classic<'_> {
     }
 
     /// Begins a rebalance that no member has caused.
-    pub(crate) fn reassign(&mut self, context: ClassicContext<'_>, id: &str) {
+    pub(crate) fn reassign(&mut self, context: Context<'_>, id: &str) {
         let Ok((id, _)) = self.find(id) else { return };
         self.prepare_rebalance(context, &id);
         self.groups.finish_event(&id);
     }
 
-    fn begin_rebalance(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
+    fn begin_rebalance(&mut self, context: Context<'_>, id: &Rc<str>) {
         let delay = context.settings.initial_rebalance_delay;
         let group = self.at(id);
         let timeout = group.rebalance_timeout();
@@ -51,7 +51,7 @@ impl Classic<'_> {
     }
 
     /// Refuses the SyncGroup requests that wait, since this generation gets no assignment.
-    fn refuse_syncs(&mut self, context: ClassicContext<'_>, id: &Rc<str>, fault: ClassicRefusal) {
+    fn refuse_syncs(&mut self, context: Context<'_>, id: &Rc<str>, fault: Fault) {
         let now = context.now.time;
         let mut refused = Vec::new();
         let mut next = None::<hutong_protocol::model::time::Time>;
@@ -69,7 +69,7 @@ impl Classic<'_> {
             }
         }
         for caller in refused {
-            self.answer(Some(caller), || ClassicAnswer::Sync(Err(fault)));
+            self.answer(Some(caller), || Answer::Sync(Err(fault)));
         }
         if let Some(next) = next {
             self.groups.wake_at(id, next);
@@ -77,7 +77,7 @@ impl Classic<'_> {
     }
 
     /// Completes the rebalance if all members have joined and it isn't delayed for new ones.
-    pub(super) fn try_complete(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
+    pub(super) fn try_complete(&mut self, context: Context<'_>, id: &Rc<str>) {
         let group = self.at(id);
         let waits = group.first_wait_left.is_some() && !group.members().is_empty();
         if group.state == ClassicGroupState::PreparingRebalance && group.all_joined() && !waits {
@@ -87,7 +87,7 @@ impl Classic<'_> {
 
     /// Handles the end of the time to join. Completes the rebalance, unless it is an empty group's
     /// first one and new members are still arriving.
-    pub(super) fn join_time_is_up(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
+    pub(super) fn join_time_is_up(&mut self, context: Context<'_>, id: &Rc<str>) {
         let delay = context.settings.initial_rebalance_delay;
         let group = self.at(id);
         group.join_deadline = None;
@@ -108,7 +108,7 @@ impl Classic<'_> {
         self.complete_rebalance(context, id);
     }
 
-    fn complete_rebalance(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
+    fn complete_rebalance(&mut self, context: Context<'_>, id: &Rc<str>) {
         let group = self.at(id);
         group.first_wait_left = None;
         let late: Vec<String> = group
@@ -139,7 +139,7 @@ impl Classic<'_> {
         self.begin_generation(context, id);
     }
 
-    fn become_empty(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
+    fn become_empty(&mut self, context: Context<'_>, id: &Rc<str>) {
         let group = self.at(id);
         group.generation = next_generation(group.generation);
         group.state = ClassicGroupState::Empty;
@@ -151,7 +151,7 @@ impl Classic<'_> {
         self.record(id, state, GroupFollowUp::Nothing);
     }
 
-    fn begin_generation(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
+    fn begin_generation(&mut self, context: Context<'_>, id: &Rc<str>) {
         let now = context.now.time;
         let group = self.at(id);
         group.generation = next_generation(group.generation);
@@ -169,7 +169,7 @@ impl Classic<'_> {
             member.is_new = false;
             member.deadline = Some(now + member.session_timeout);
             if let Some(caller) = caller {
-                answers.push((caller, ClassicAnswer::Join(group.joined(&member_id))));
+                answers.push((caller, Answer::Join(group.joined(&member_id))));
             }
         }
         for (caller, answer) in answers {
@@ -179,12 +179,7 @@ impl Classic<'_> {
     }
 
     /// Removes a member, and refuses the requests with which it waits.
-    pub(super) fn drop_member(
-        &mut self,
-        context: ClassicContext<'_>,
-        id: &Rc<str>,
-        member_id: &str,
-    ) {
+    pub(super) fn drop_member(&mut self, context: Context<'_>, id: &Rc<str>, member_id: &str) {
         let group = self.at(id);
         let was_pending = group.pending().contains_key(member_id);
         let Some(member) = group.remove(member_id) else {
@@ -193,9 +188,9 @@ impl Classic<'_> {
             }
             return;
         };
-        let refused = Joined::refused(ClassicRefusal::UnknownMember, String::new());
-        self.answer(member.joining, || ClassicAnswer::Join(refused));
-        self.answer(member.syncing, || ClassicAnswer::Sync(Err(ClassicRefusal::UnknownMember)));
+        let refused = Joined::refused(Fault::UnknownMember, String::new());
+        self.answer(member.joining, || Answer::Join(refused));
+        self.answer(member.syncing, || Answer::Sync(Err(Fault::UnknownMember)));
         if self.at(id).state != ClassicGroupState::Empty {
             self.prepare_rebalance(context, id);
         }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::group::ClassicGroupState;
 use super::join::check_member;
-use super::words::{ClassicAnswer, ClassicRefusal, Sync, Synced};
-use super::{Classic, ClassicContext, ClassicGroup, GroupFollowUp};
+use super::words::{Answer, Fault, Sync, Synced};
+use super::{Classic, ClassicGroup, Context, GroupFollowUp};
 use crate::coordinator::outbox::Assigned;
 use crate::coordinator::registry::LiveGroup;
 use crate::coordinator::room::has_room;
@@ -16,40 +16,40 @@ use hutong_protocol::limits::CONSUMER_GROUP_BYTES_MAX;
 
 impl Classic<'_> {
     /// Handles SyncGroup. The answer waits until the leader's assignment is recorded.
-    pub fn sync(&mut self, context: ClassicContext<'_>, sync: Sync) {
+    pub fn sync(&mut self, context: Context<'_>, sync: Sync) {
         let caller = sync.caller;
         let id = sync.member.group.clone();
         if let Err(fault) = self.try_sync(context, sync) {
-            self.answer(Some(caller), || ClassicAnswer::Sync(Err(fault)));
+            self.answer(Some(caller), || Answer::Sync(Err(fault)));
         }
         self.groups.finish_event(&id);
     }
 
-    fn try_sync(&mut self, context: ClassicContext<'_>, sync: Sync) -> Result<(), ClassicRefusal> {
+    fn try_sync(&mut self, context: Context<'_>, sync: Sync) -> Result<(), Fault> {
         let member = &sync.member;
         let (id, group) = self.find(&member.group)?;
         check_member(group, &member.member_id, member.instance_id.as_deref())?;
         if group.state == ClassicGroupState::Empty {
-            return Err(ClassicRefusal::UnknownMember);
+            return Err(Fault::UnknownMember);
         }
         if group.generation != member.generation {
-            return Err(ClassicRefusal::IllegalGeneration);
+            return Err(Fault::IllegalGeneration);
         }
         let other_type =
             sync.protocol_type.as_ref().is_some_and(|theirs| *theirs != group.protocol_type);
         if other_type || (sync.protocol.is_some() && sync.protocol != group.protocol) {
-            return Err(ClassicRefusal::InconsistentProtocol);
+            return Err(Fault::InconsistentProtocol);
         }
         match group.state {
-            ClassicGroupState::Empty => Err(ClassicRefusal::UnknownMember),
-            ClassicGroupState::PreparingRebalance => Err(ClassicRefusal::RebalanceInProgress),
+            ClassicGroupState::Empty => Err(Fault::UnknownMember),
+            ClassicGroupState::PreparingRebalance => Err(Fault::RebalanceInProgress),
             ClassicGroupState::Stable => {
                 let member_id = &sync.member.member_id;
                 let synced = group.synced(member_id);
                 let group = self.at(&id);
                 group.unsynced.remove(member_id);
                 group.beat(context.now.time, member_id);
-                self.answer(Some(sync.caller), || ClassicAnswer::Sync(Ok(synced)));
+                self.answer(Some(sync.caller), || Answer::Sync(Ok(synced)));
                 Ok(())
             }
             ClassicGroupState::CompletingRebalance => {
@@ -59,7 +59,7 @@ impl Classic<'_> {
         }
     }
 
-    fn wait_for_assignment(&mut self, context: ClassicContext<'_>, id: &Rc<str>, sync: Sync) {
+    fn wait_for_assignment(&mut self, context: Context<'_>, id: &Rc<str>, sync: Sync) {
         let member_id = sync.member.member_id;
         let group = self.at(id);
         group.unsynced.remove(&member_id);
@@ -67,7 +67,7 @@ impl Classic<'_> {
         let member = group.member_mut(&member_id).expect("it was just checked");
         member.deadline = None;
         let before = member.syncing.replace(sync.caller);
-        self.answer(before, || ClassicAnswer::Sync(Err(ClassicRefusal::RebalanceInProgress)));
+        self.answer(before, || Answer::Sync(Err(Fault::RebalanceInProgress)));
         if leads && !self.at(id).storing {
             self.store_assignment(context, id, sync.assignments);
         }
@@ -75,7 +75,7 @@ impl Classic<'_> {
 
     fn store_assignment(
         &mut self,
-        context: ClassicContext<'_>,
+        context: Context<'_>,
         id: &Rc<str>,
         assignments: Vec<(String, Bytes)>,
     ) {
@@ -95,7 +95,7 @@ impl Classic<'_> {
     }
 
     /// The assignment is too large to be stored. All members are told so, and may try again.
-    fn refuse_assignment(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
+    fn refuse_assignment(&mut self, context: Context<'_>, id: &Rc<str>) {
         let mut refused = Vec::new();
         let now = context.now.time;
         let group = self.at(id);
@@ -107,9 +107,7 @@ impl Classic<'_> {
             }
         }
         for caller in refused {
-            self.answer(Some(caller), || {
-                ClassicAnswer::Sync(Err(ClassicRefusal::AssignmentTooLarge))
-            });
+            self.answer(Some(caller), || Answer::Sync(Err(Fault::AssignmentTooLarge)));
         }
         self.groups.schedule(id);
         self.prepare_rebalance(context, id);
@@ -117,7 +115,7 @@ impl Classic<'_> {
 
     /// Called when a record with the group's assignment is applied. If the assignment is that of
     /// the present generation, answers the members that wait for it.
-    pub fn assigned(&mut self, context: ClassicContext<'_>, id: &str) {
+    pub fn assigned(&mut self, context: Context<'_>, id: &str) {
         let now = context.now.time;
         // The applied record may be of a group that was deleted and made anew since, with the same
         // generation. So only continue once the group's latest record is applied.
@@ -143,7 +141,7 @@ impl Classic<'_> {
             let member = group.member_mut(&member_id).expect("it was just seen");
             member.deadline = Some(now + member.session_timeout);
             if let Some(caller) = member.syncing.take() {
-                self.outbox.answer(caller, ClassicAnswer::Sync(Ok(synced)));
+                self.outbox.answer(caller, Answer::Sync(Ok(synced)));
             }
         }
         self.groups.schedule(id);

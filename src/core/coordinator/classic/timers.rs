@@ -3,17 +3,17 @@
 use std::rc::Rc;
 
 use super::group::ClassicGroupState;
-use super::{Classic, ClassicContext};
+use super::{Classic, Context};
 
 impl Classic<'_> {
     /// Handles the expired deadlines of a group, and sets its timer again.
-    pub fn expire(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
+    pub fn expire(&mut self, context: Context<'_>, id: &Rc<str>) {
         self.expire_group(context, id);
         self.groups.schedule(id);
         self.groups.finish_event(id);
     }
 
-    fn expire_group(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
+    fn expire_group(&mut self, context: Context<'_>, id: &Rc<str>) {
         let now = context.now.time;
         let group = self.at(id);
         let ids = group.pending().iter().filter(|(_, at)| **at <= now).map(|(id, _)| id.clone());
@@ -30,7 +30,7 @@ impl Classic<'_> {
     }
 
     /// Removes members that have joined the generation but never asked for their assignment.
-    fn drop_unsynced(&mut self, context: ClassicContext<'_>, id: &Rc<str>) {
+    fn drop_unsynced(&mut self, context: Context<'_>, id: &Rc<str>) {
         let group = self.at(id);
         if group.sync_deadline.is_none_or(|at| at > context.now.time) {
             return;

@@ -27,7 +27,7 @@ pub struct GroupSettings {
 
 /// Why a request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClassicRefusal {
+pub enum Fault {
     /// The group has no member with this id.
     UnknownMember,
     /// The request isn't of the group's current generation.
@@ -63,27 +63,23 @@ pub enum ClassicRefusal {
 }
 
 /// Translates errors of a group of the new protocol for classic members.
-impl From<GroupError> for ClassicRefusal {
-    fn from(error: GroupError) -> ClassicRefusal {
+impl From<GroupError> for Fault {
+    fn from(error: GroupError) -> Fault {
         match error.kind {
-            ErrorKind::UnknownMemberId => ClassicRefusal::UnknownMember,
-            ErrorKind::FencedInstanceId | ErrorKind::UnreleasedInstanceId => {
-                ClassicRefusal::FencedInstance
-            }
-            ErrorKind::GroupMaxSizeReached => ClassicRefusal::GroupFull,
-            ErrorKind::UnsupportedVersion => ClassicRefusal::UnsupportedVersion,
-            ErrorKind::InconsistentGroupProtocol => ClassicRefusal::InconsistentProtocol,
-            ErrorKind::IllegalGeneration => ClassicRefusal::IllegalGeneration,
-            ErrorKind::RebalanceInProgress => ClassicRefusal::RebalanceInProgress,
-            ErrorKind::GroupIdNotFound => ClassicRefusal::NoSuchGroup,
-            ErrorKind::PolicyViolation => ClassicRefusal::TooManyGroups,
-            ErrorKind::LoadInProgress => ClassicRefusal::Loading,
-            ErrorKind::StaleMemberEpoch | ErrorKind::FencedMemberEpoch => {
-                ClassicRefusal::StaleEpoch
-            }
+            ErrorKind::UnknownMemberId => Fault::UnknownMember,
+            ErrorKind::FencedInstanceId | ErrorKind::UnreleasedInstanceId => Fault::FencedInstance,
+            ErrorKind::GroupMaxSizeReached => Fault::GroupFull,
+            ErrorKind::UnsupportedVersion => Fault::UnsupportedVersion,
+            ErrorKind::InconsistentGroupProtocol => Fault::InconsistentProtocol,
+            ErrorKind::IllegalGeneration => Fault::IllegalGeneration,
+            ErrorKind::RebalanceInProgress => Fault::RebalanceInProgress,
+            ErrorKind::GroupIdNotFound => Fault::NoSuchGroup,
+            ErrorKind::PolicyViolation => Fault::TooManyGroups,
+            ErrorKind::LoadInProgress => Fault::Loading,
+            ErrorKind::StaleMemberEpoch | ErrorKind::FencedMemberEpoch => Fault::StaleEpoch,
             ErrorKind::InvalidRequest
             | ErrorKind::UnsupportedAssignor
-            | ErrorKind::InvalidRegularExpression => ClassicRefusal::Invalid,
+            | ErrorKind::InvalidRegularExpression => Fault::Invalid,
         }
     }
 }
@@ -137,7 +133,7 @@ pub struct MemberRef {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Joined {
     /// Why the member was refused. If this is set, `member_id` is the only other valid field.
-    pub fault: Option<ClassicRefusal>,
+    pub fault: Option<Fault>,
     pub member_id: String,
     pub generation: i32,
     pub protocol_type: String,
@@ -159,7 +155,7 @@ pub struct JoinedMember {
 
 impl Joined {
     /// The answer to a member that was refused.
-    pub fn refused(fault: ClassicRefusal, member_id: String) -> Joined {
+    pub fn refused(fault: Fault, member_id: String) -> Joined {
         Joined { fault: Some(fault), member_id, generation: -1, ..Joined::default() }
     }
 }
@@ -174,13 +170,13 @@ pub struct Synced {
 
 /// The answer to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ClassicAnswer {
+pub enum Answer {
     Join(Joined),
-    Sync(Result<Synced, ClassicRefusal>),
+    Sync(Result<Synced, Fault>),
     /// For a member of the new protocol.
     Heartbeat(Result<HeartbeatAnswer, GroupError>),
     /// For classic members that leave a group of the new protocol, in the order of the request.
-    Left(Vec<Result<(), ClassicRefusal>>),
+    Left(Vec<Result<(), Fault>>),
     /// The requested change is recorded.
     Done,
 }

@@ -2,7 +2,7 @@
 
 use super::group::ConsumerGroup;
 use super::request::{CallOutcome, Env, ErrorKind, GroupError};
-use crate::coordinator::record::GroupRecord;
+use crate::coordinator::record::Record;
 use hutong_protocol::limits::{CONSUMER_GROUP_BATCH_BYTES_MAX, MEMBER_STRING_BYTES_MAX};
 
 impl ConsumerGroup {
@@ -30,7 +30,7 @@ impl ConsumerGroup {
 /// Whether the records of a call are small enough to be written together.
 pub fn fits<T>(id: &str, outcome: &CallOutcome<T>) -> bool {
     let mut bytes = Vec::new();
-    let record = GroupRecord::Modern { group: id.to_owned(), records: outcome.records.clone() };
+    let record = Record::Modern { group: id.to_owned(), records: outcome.records.clone() };
     record.encode(&mut bytes);
     bytes.len() <= CONSUMER_GROUP_BATCH_BYTES_MAX
 }

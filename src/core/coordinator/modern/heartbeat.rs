@@ -20,16 +20,12 @@ use hutong_protocol::limits::MEMBER_STRING_BYTES_MAX;
 /// send its next heartbeat this long after they are due to be computed.
 const TARGETS_COMMIT: Duration = Duration::from_millis(5);
 
-type HeartbeatResult = Result<HeartbeatAnswer, GroupError>;
+type Answer = Result<HeartbeatAnswer, GroupError>;
 
 impl ConsumerGroup {
     /// Answers a heartbeat. If the group doesn't exist and the epoch isn't 0, the caller must
     /// answer GROUP_ID_NOT_FOUND instead.
-    pub fn heartbeat(
-        &mut self,
-        request: &Heartbeat<'_>,
-        env: &Env<'_>,
-    ) -> CallOutcome<HeartbeatResult> {
+    pub fn heartbeat(&mut self, request: &Heartbeat<'_>, env: &Env<'_>) -> CallOutcome<Answer> {
         let mut records = Vec::new();
         let answer = check_request(request, env).and_then(|()| match request.member_epoch {
             LEAVE_EPOCH | LEAVE_STATIC_EPOCH => self.leave(request, env, &mut records),
@@ -39,12 +35,7 @@ impl ConsumerGroup {
         CallOutcome { records, answer }
     }
 
-    fn leave(
-        &mut self,
-        request: &Heartbeat<'_>,
-        env: &Env<'_>,
-        records: &mut Records,
-    ) -> HeartbeatResult {
+    fn leave(&mut self, request: &Heartbeat<'_>, env: &Env<'_>, records: &mut Records) -> Answer {
         let id = self.identify(request.member_id, request.instance_id)?;
         if request.member_epoch == LEAVE_STATIC_EPOCH {
             // A static member keeps its partitions until it returns or its session expires.
@@ -63,12 +54,7 @@ impl ConsumerGroup {
         })
     }
 
-    fn stay(
-        &mut self,
-        request: &Heartbeat<'_>,
-        env: &Env<'_>,
-        records: &mut Records,
-    ) -> HeartbeatResult {
+    fn stay(&mut self, request: &Heartbeat<'_>, env: &Env<'_>, records: &mut Records) -> Answer {
         self.check_room(request.member_id, request.instance_id, env)?;
         let place = match request.instance_id {
             None => self.dynamic_place(request)?,

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::super::modern::member::{Current, MemberState, Profile, Subscription};
 use super::super::modern::{self, TopicPartition};
-use super::super::store::GroupStore;
+use super::super::store::Store;
 use super::*;
 use hutong_protocol::model::ids::TopicId;
 
@@ -105,28 +105,28 @@ fn modern() -> impl Strategy<Value = Vec<ModernRecord>> {
     )
 }
 
-fn record() -> impl Strategy<Value = GroupRecord> {
+fn record() -> impl Strategy<Value = Record> {
     let group = "[a-c]";
     let key = || (0u32..5).prop_map(FirstKey);
     prop_oneof![
         (group, prop::collection::vec((key(), offset()), 0..4))
-            .prop_map(|(group, offsets)| GroupRecord::OffsetsCommitted { group, offsets }),
+            .prop_map(|(group, offsets)| Record::OffsetsCommitted { group, offsets }),
         (group, prop::collection::vec(key(), 0..4))
-            .prop_map(|(group, partitions)| GroupRecord::OffsetsDeleted { group, partitions }),
+            .prop_map(|(group, partitions)| Record::OffsetsDeleted { group, partitions }),
         (group, prop::collection::vec((key(), 0..3i64), 0..4))
-            .prop_map(|(group, offsets)| GroupRecord::OffsetsExpired { group, offsets }),
+            .prop_map(|(group, offsets)| Record::OffsetsExpired { group, offsets }),
         (group, 0..3i64, any::<u64>(), prop::collection::vec((key(), offset()), 0..4)).prop_map(
             |(group, producer_id, number, offsets)| {
-                GroupRecord::OffsetsStaged { group, producer_id, number, offsets }
+                Record::OffsetsStaged { group, producer_id, number, offsets }
             }
         ),
         (group, prop::collection::vec((key(), 1..4), 0..4))
-            .prop_map(|(group, topics)| GroupRecord::TopicsBegun { group, topics }),
+            .prop_map(|(group, topics)| Record::TopicsBegun { group, topics }),
         (group, prop::collection::vec((key(), prop::option::of(1..6)), 0..4))
-            .prop_map(|(group, topics)| GroupRecord::TopicsEnded { group, topics }),
-        (group, state()).prop_map(|(group, state)| GroupRecord::Classic { group, state }),
-        (group, modern()).prop_map(|(group, records)| GroupRecord::Modern { group, records }),
-        group.prop_map(|group| GroupRecord::GroupDeleted { group }),
+            .prop_map(|(group, topics)| Record::TopicsEnded { group, topics }),
+        (group, state()).prop_map(|(group, state)| Record::Classic { group, state }),
+        (group, modern()).prop_map(|(group, records)| Record::Modern { group, records }),
+        group.prop_map(|group| Record::GroupDeleted { group }),
     ]
 }
 
@@ -135,19 +135,19 @@ proptest! {
     fn records_are_read_back_as_written(records in prop::collection::vec(record(), 0..6)) {
         let mut bytes = Vec::new();
         records.iter().for_each(|record| record.encode(&mut bytes));
-        let read: Result<Vec<GroupRecord>, DecodeError> = GroupRecord::decode_all(&bytes).collect();
+        let read: Result<Vec<Record>, DecodeError> = Record::decode_all(&bytes).collect();
         prop_assert_eq!(read, Ok(records));
     }
 
     #[test]
     fn a_store_is_read_back_as_written(records in prop::collection::vec(record(), 0..20)) {
-        let mut store = GroupStore::default();
+        let mut store = Store::default();
         records.into_iter().for_each(|record| store.apply(record));
         let mut bytes = Vec::new();
         store.encode(&mut bytes);
-        prop_assert_eq!(GroupStore::decode(&bytes), Ok(store));
+        prop_assert_eq!(Store::decode(&bytes), Ok(store));
         for end in 0..bytes.len() {
-            prop_assert!(GroupStore::decode(&bytes[..end]).is_err());
+            prop_assert!(Store::decode(&bytes[..end]).is_err());
         }
     }
 
@@ -162,22 +162,22 @@ proptest! {
         record.encode(&mut bytes);
         let at = at.index(bytes.len());
         bytes[at] = byte;
-        GroupRecord::decode_all(&bytes).count();
-        GroupRecord::decode_all(&noise).count();
-        let _ = GroupStore::decode(&noise);
+        Record::decode_all(&bytes).count();
+        Record::decode_all(&noise).count();
+        let _ = Store::decode(&noise);
     }
 }
 
 #[test]
 fn whichever_protocol_is_spoken_last_has_the_group() {
     let group = || "g".to_owned();
-    let mut store = GroupStore::default();
-    store.apply(GroupRecord::Classic { group: group(), state: ClassicState::default() });
+    let mut store = Store::default();
+    store.apply(Record::Classic { group: group(), state: ClassicState::default() });
     let records = vec![ModernRecord::Group { epoch: 3, topics_hash: 1 }];
-    store.apply(GroupRecord::Modern { group: group(), records });
+    store.apply(Record::Modern { group: group(), records });
     let stored = store.group("g").expect("it is there");
     assert_eq!((stored.classic(), stored.modern().map(|state| state.epoch())), (None, Some(3)));
-    store.apply(GroupRecord::Classic { group: group(), state: ClassicState::default() });
+    store.apply(Record::Classic { group: group(), state: ClassicState::default() });
     assert!(store.group("g").is_some_and(|stored| stored.modern().is_none()));
 }
 
@@ -185,14 +185,14 @@ fn whichever_protocol_is_spoken_last_has_the_group() {
 fn bytes_stay_what_they_are() {
     let mut bytes = Vec::new();
     let partitions = vec![FirstKey(7)];
-    GroupRecord::OffsetsDeleted { group: "g".to_owned(), partitions }.encode(&mut bytes);
+    Record::OffsetsDeleted { group: "g".to_owned(), partitions }.encode(&mut bytes);
     let expected = [15, 0, 0, 0, 1, 2, 1, 0, 0, 0, b'g', 1, 0, 0, 0, 7, 0, 0, 0];
     assert_eq!(bytes, expected);
 }
 
 #[test]
 fn what_cannot_be_read_is_refused_for_what_it_is() {
-    let first = |bytes: &[u8]| GroupRecord::decode_all(bytes).next().expect("there are bytes");
+    let first = |bytes: &[u8]| Record::decode_all(bytes).next().expect("there are bytes");
     assert_eq!(first(&[1]), Err(DecodeError::Truncated));
     assert_eq!(first(&[1, 0, 0, 0, 9]), Err(DecodeError::UnknownVersion(9)));
     let unknown = DecodeError::UnknownTag { what: "record", tag: 77 };

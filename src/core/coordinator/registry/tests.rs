@@ -9,10 +9,10 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use crate::coordinator::classic::{Caller, ClassicAnswer, ClassicContext, ClassicRefusal, Join};
+use crate::coordinator::classic::{Answer, Caller, Context, Fault, Join};
 use crate::coordinator::live::Coordinator;
 use crate::coordinator::modern::{Env, ErrorKind, Heartbeat, ModernState, PartitionSet};
-use crate::coordinator::record::GroupRecord;
+use crate::coordinator::record::Record;
 use crate::coordinator::tests::{
     Callers, GROUP, Host, apply, joining, member_of, subscribing, syncing,
 };
@@ -48,7 +48,7 @@ impl RegistryRig {
     fn ask(
         &mut self,
         name: &'static str,
-        ask: impl FnOnce(&mut Coordinator, ClassicContext<'_>, &Env<'_>, Caller),
+        ask: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>, Caller),
     ) {
         let caller = self.callers.add(name);
         self.refused.remove(name);
@@ -64,21 +64,21 @@ impl RegistryRig {
         }
     }
 
-    fn told(&mut self, name: &'static str, answer: ClassicAnswer) {
+    fn told(&mut self, name: &'static str, answer: Answer) {
         let member = self.members.entry(name).or_default();
         let refused = match answer {
-            ClassicAnswer::Join(joined) => {
+            Answer::Join(joined) => {
                 (member.id, member.epoch) = (joined.member_id, joined.generation);
-                joined.fault.filter(|fault| *fault != ClassicRefusal::MemberIdRequired).map(debug)
+                joined.fault.filter(|fault| *fault != Fault::MemberIdRequired).map(debug)
             }
-            ClassicAnswer::Heartbeat(Ok(beaten)) => {
+            Answer::Heartbeat(Ok(beaten)) => {
                 member.epoch = beaten.member_epoch.max(0);
                 None
             }
-            ClassicAnswer::Heartbeat(Err(error)) => Some(debug(error.kind)),
-            ClassicAnswer::Sync(synced) => synced.err().map(debug),
-            ClassicAnswer::Left(left) => left.into_iter().find_map(Result::err).map(debug),
-            ClassicAnswer::Done => None,
+            Answer::Heartbeat(Err(error)) => Some(debug(error.kind)),
+            Answer::Sync(synced) => synced.err().map(debug),
+            Answer::Left(left) => left.into_iter().find_map(Result::err).map(debug),
+            Answer::Done => None,
         };
         if let Some(refused) = refused {
             *member = ModelMember::default();
@@ -164,7 +164,7 @@ impl RegistryRig {
     }
 
     /// The store, once all records so far are applied.
-    fn future(&self) -> GroupStore {
+    fn future(&self) -> Store {
         let mut store = self.host.store.clone();
         self.host.unapplied.iter().for_each(|batch| apply(&mut store, batch));
         store
@@ -369,10 +369,8 @@ impl RegistryRig {
             RegistryAction::Expire => {
                 let is_unused = self.host.store.group(GROUP).is_some_and(|group| group.is_unused());
                 if is_unused && self.host.coordinator.group(GROUP).is_none() {
-                    let record = GroupRecord::OffsetsExpired {
-                        group: GROUP.to_owned(),
-                        offsets: Vec::new(),
-                    };
+                    let record =
+                        Record::OffsetsExpired { group: GROUP.to_owned(), offsets: Vec::new() };
                     self.host.coordinator.expire_offsets(record);
                     self.take();
                     // Until this is applied, a group without members may have its old state.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{GroupStore, encode_group};
+use super::{Store, encode_group};
 
 /// An encoding of the consumer groups that is under way. [`Draft::save`] must be called before each
 /// change of a group.
@@ -19,13 +19,13 @@ pub(crate) struct Draft {
 
 impl Draft {
     /// Begins to encode the store, and appends its header.
-    pub fn begin(store: &GroupStore, out: &mut Vec<u8>) -> Draft {
+    pub fn begin(store: &Store, out: &mut Vec<u8>) -> Draft {
         Draft { format: store.encode_head(out), next: String::new(), saved: BTreeMap::new() }
     }
 
     /// Keeps the current bytes of a consumer group that is about to be created, changed or deleted,
     /// unless it is already encoded.
-    pub fn save(&mut self, store: &GroupStore, id: &str) {
+    pub fn save(&mut self, store: &Store, id: &str) {
         if *id >= *self.next && !self.saved.contains_key(id) {
             let bytes = self.saved.entry(id.to_owned()).or_default();
             if let Some(group) = store.group(id) {
@@ -36,7 +36,7 @@ impl Draft {
 
     /// Appends the next consumer groups, until their work adds up to about `items`. A group, a
     /// member and four offsets each count as one item. Returns whether the encoding is complete.
-    pub fn step(&mut self, store: &GroupStore, mut items: usize, out: &mut Vec<u8>) -> bool {
+    pub fn step(&mut self, store: &Store, mut items: usize, out: &mut Vec<u8>) -> bool {
         for (id, group) in store.groups_from(&self.next.clone()) {
             if items == 0 {
                 id.clone_into(&mut self.next);

@@ -11,7 +11,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{GroupStore, StoredGroup};
+use super::{Store, StoredGroup};
 use crate::coordinator::record::CommittedOffset;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
 use hutong_protocol::model::ids::FirstKey;
@@ -96,7 +96,7 @@ pub(super) fn encode(group: &StoredGroup, out: &mut Vec<u8>) {
     });
 }
 
-impl GroupStore {
+impl Store {
     /// About how much memory all staged offsets take. It is 0 only if there are none.
     pub fn staged_bytes(&self) -> usize {
         self.index.bytes

@@ -19,13 +19,13 @@ fn offsets(key: u32, offset: i64) -> Vec<(FirstKey, CommittedOffset)> {
     vec![(FirstKey(key), offset)]
 }
 
-fn staged(group: &str, producer_id: i64, key: u32, offset: i64) -> GroupRecord {
+fn staged(group: &str, producer_id: i64, key: u32, offset: i64) -> Record {
     let group = group.to_owned();
     let offsets = offsets(key, offset);
-    GroupRecord::OffsetsStaged { group, producer_id, number: 9, offsets }
+    Record::OffsetsStaged { group, producer_id, number: 9, offsets }
 }
 
-fn encoded(store: &GroupStore) -> Vec<u8> {
+fn encoded(store: &Store) -> Vec<u8> {
     let mut bytes = Vec::new();
     store.encode(&mut bytes);
     bytes
@@ -42,7 +42,7 @@ struct Sent {
 /// All commits and deletions of offsets, for each consumer group and partition.
 type History = BTreeMap<(&'static str, u32), Vec<Sent>>;
 
-fn compare(store: &GroupStore, history: &History) {
+fn compare(store: &Store, history: &History) {
     let mut format = PLAIN;
     for ((id, key), sent) in history {
         let group = store.group(id).cloned().unwrap_or_default();
@@ -56,7 +56,7 @@ fn compare(store: &GroupStore, history: &History) {
     }
     assert!(store.groups().all(|(_, group)| !group.is_empty()));
     let bytes = encoded(store);
-    assert_eq!((bytes[0], GroupStore::decode(&bytes).as_ref()), (format, Ok(store)));
+    assert_eq!((bytes[0], Store::decode(&bytes).as_ref()), (format, Ok(store)));
 }
 
 proptest! {
@@ -64,7 +64,7 @@ proptest! {
     fn the_last_offset_that_was_sent_and_committed_counts(
         steps in prop::collection::vec((0..8, 0..2usize, 0..2u32, 0..3i64), 0..40),
     ) {
-        let mut store = GroupStore::default();
+        let mut store = Store::default();
         let mut history = History::new();
         for (offset, (what, id, key, producer)) in (0..).zip(steps) {
             let group = GROUPS[id].to_owned();
@@ -72,12 +72,12 @@ proptest! {
             match what {
                 0 => {
                     let offsets = offsets(key, offset);
-                    store.apply(GroupRecord::OffsetsCommitted { group, offsets });
+                    store.apply(Record::OffsetsCommitted { group, offsets });
                     sent.push(Sent { producer: None, offset: Some(offset) });
                 }
                 1 => {
                     let partitions = vec![FirstKey(key)];
-                    store.apply(GroupRecord::OffsetsDeleted { group, partitions });
+                    store.apply(Record::OffsetsDeleted { group, partitions });
                     sent.push(Sent { producer: None, offset: None });
                 }
                 2 => {
@@ -104,17 +104,17 @@ proptest! {
 
 #[test]
 fn a_deletion_of_the_group_that_was_under_way_leaves_a_transaction_whole() {
-    let mut store = GroupStore::default();
-    store.apply(GroupRecord::OffsetsCommitted { group: "g".to_owned(), offsets: offsets(1, 5) });
+    let mut store = Store::default();
+    store.apply(Record::OffsetsCommitted { group: "g".to_owned(), offsets: offsets(1, 5) });
     store.apply(staged("g", 7, 2, 6));
-    store.apply(GroupRecord::GroupDeleted { group: "g".to_owned() });
+    store.apply(Record::GroupDeleted { group: "g".to_owned() });
     store.end_transaction(7, true);
     assert_eq!(store.group("g").unwrap().offsets, offsets(2, 6).into_iter().collect());
 }
 
 #[test]
 fn bytes_stay_what_they_are() {
-    let mut store = GroupStore::default();
+    let mut store = Store::default();
     let mut record = Vec::new();
     staged("g", 7, 2, 0).encode(&mut record);
     store.apply(staged("g", 7, 2, 0));
@@ -134,7 +134,7 @@ proptest! {
     fn a_draft_has_the_store_as_it_was_whatever_changes_between_its_steps(
         changes in prop::collection::vec((0..6, 0..12, 0..3u32), 60),
     ) {
-        let mut store = GroupStore::default();
+        let mut store = Store::default();
         let mut draft = None;
         let mut wanted = Vec::new();
         let mut out = Vec::new();
@@ -148,7 +148,7 @@ proptest! {
                 draft.save(&store, &group);
             }
             match kind {
-                0 => store.apply(GroupRecord::GroupDeleted { group }),
+                0 => store.apply(Record::GroupDeleted { group }),
                 1 => store.apply(staged(&group, 7, key, at as i64)),
                 2 => drop(draft.take_if(|draft| draft.step(&store, 2, &mut out))),
                 3 => {
@@ -159,7 +159,7 @@ proptest! {
                     }
                     store.end_transaction(7, key > 0);
                 }
-                _ => store.apply(GroupRecord::OffsetsCommitted { group, offsets: offsets(key, 1) }),
+                _ => store.apply(Record::OffsetsCommitted { group, offsets: offsets(key, 1) }),
             }
         }
         prop_assert!(draft.is_none_or(|mut draft| draft.step(&store, usize::MAX, &mut out)));

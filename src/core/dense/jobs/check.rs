@@ -1,6 +1,6 @@
 //! The scrub of a dense file: reads its blocks, and both copies of its directory and footer.
 
-use crate::dense::jobs::{Done, JobFiles, TaskProgress};
+use crate::dense::jobs::{Done, JobFiles, Progress};
 use crate::dense::{Block, Directory, Storage};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 
@@ -31,11 +31,7 @@ impl Check {
         Check { file, file_bytes, blocks: blocks.into_iter(), rotten: Vec::new() }
     }
 
-    pub(super) fn advance(
-        &mut self,
-        files: &mut JobFiles,
-        storage: &mut dyn Storage,
-    ) -> TaskProgress {
+    pub(super) fn advance(&mut self, files: &mut JobFiles, storage: &mut dyn Storage) -> Progress {
         let group = files.group;
         let file = self.file;
         if let Some(progress) = files.prepare(storage, self.blocks.as_slice().iter().copied()) {
@@ -45,7 +41,7 @@ impl Check {
             if files.reader.read(storage, group, key, block).is_err() {
                 self.rotten.push((key, block));
             }
-            return TaskProgress::Bytes(block.bytes as usize);
+            return Progress::Bytes(block.bytes as usize);
         }
         let directory = Directory::read(group, file, self.file_bytes, &mut |at, into| {
             storage.read(group, file, at, into).map_err(|failure| failure.to_string())
@@ -53,6 +49,6 @@ impl Check {
         let is_frail = !directory.is_ok_and(|directory| !directory.is_frail);
         let rotten = std::mem::take(&mut self.rotten);
         let has_bad_sector = files.reader.met_bad_sector;
-        TaskProgress::Done(Done::Checked(FoundDamage { file, rotten, is_frail, has_bad_sector }))
+        Progress::Done(Done::Checked(FoundDamage { file, rotten, is_frail, has_bad_sector }))
     }
 }

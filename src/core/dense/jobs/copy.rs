@@ -11,7 +11,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::NewFile;
-use crate::dense::jobs::{Done, JobFiles, Stop, TaskProgress};
+use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::repair::DamagedBlock;
 use crate::dense::{Block, Cleaned, Storage};
 use hutong_protocol::model::ids::PartitionKey;
@@ -111,11 +111,7 @@ impl Give {
             .filter_map(|(batch_range, block)| Some((batch_range.key, (*block)?)))
     }
 
-    pub(super) fn advance(
-        &mut self,
-        files: &mut JobFiles,
-        storage: &mut dyn Storage,
-    ) -> TaskProgress {
+    pub(super) fn advance(&mut self, files: &mut JobFiles, storage: &mut dyn Storage) -> Progress {
         let next = self
             .batch_ranges
             .as_slice()
@@ -125,7 +121,7 @@ impl Give {
             return progress;
         }
         let Some((mut batch_range, block)) = self.batch_ranges.next() else {
-            return TaskProgress::Done(Done::Given(std::mem::take(&mut self.given)));
+            return Progress::Done(Done::Given(std::mem::take(&mut self.given)));
         };
         if let Some(block) = block {
             let Ok(batches) = files.reader.read(storage, files.group, batch_range.key, block)
@@ -139,12 +135,12 @@ impl Give {
                         damaged_block.salvaged_batches().into(),
                     ));
                 }
-                return TaskProgress::Bytes(block.read_bytes());
+                return Progress::Bytes(block.read_bytes());
             };
             batch_range.batches = Bytes::copy_from_slice(batches);
         }
         self.given.batch_ranges.push(batch_range);
-        TaskProgress::Bytes(block.map_or(0, |block| block.read_bytes()))
+        Progress::Bytes(block.map_or(0, |block| block.read_bytes()))
     }
 }
 
@@ -206,16 +202,16 @@ impl StoreRanges {
         &mut self,
         files: &mut JobFiles,
         storage: &mut dyn Storage,
-    ) -> Result<TaskProgress, Stop> {
+    ) -> Result<Progress, Stop> {
         if let Some((at, block)) = self.damaged_blocks.pop_last() {
             self.fill_from(
                 at,
                 DamagedBlock::read(storage, files.group, self.batch_ranges[at].key, block),
             );
-            return Ok(TaskProgress::Bytes(block.read_bytes()));
+            return Ok(Progress::Bytes(block.read_bytes()));
         }
         if self.batch_ranges.is_empty() {
-            return Ok(TaskProgress::Done(Done::Stored));
+            return Ok(Progress::Done(Done::Stored));
         }
         let Some(writer) = &mut files.writer else {
             let bytes =
@@ -224,7 +220,7 @@ impl StoreRanges {
         };
         let Some(batch_range) = self.batch_ranges.get(self.stored) else {
             files.finish(storage, std::mem::take(&mut self.cleaned))?;
-            return Ok(TaskProgress::Done(Done::Stored));
+            return Ok(Progress::Done(Done::Stored));
         };
         self.stored += 1;
         let offsets = batch_range.offsets.clone();
@@ -238,6 +234,6 @@ impl StoreRanges {
         // Batches that arrived separately stay in separate blocks, since the sending node may have
         // kept them apart because of their age.
         writer.cut(storage)?;
-        Ok(TaskProgress::Bytes(batch_range.batches.len()))
+        Ok(Progress::Bytes(batch_range.batches.len()))
     }
 }

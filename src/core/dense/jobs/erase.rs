@@ -5,7 +5,7 @@
 //! other zeros are on disk. So an interrupted job can simply be run again.
 
 use crate::dense::dead_extents::{DeadExtents, HEADER, cost_of};
-use crate::dense::jobs::{Done, STEP_BYTES, TaskProgress};
+use crate::dense::jobs::{Done, Progress, STEP_BYTES};
 use crate::dense::{Directory, Storage};
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, RaftGroupId};
@@ -30,13 +30,9 @@ impl Erase {
         Erase { files, left: None, erased: Vec::new() }
     }
 
-    pub(super) fn advance(
-        &mut self,
-        group: RaftGroupId,
-        storage: &mut dyn Storage,
-    ) -> TaskProgress {
+    pub(super) fn advance(&mut self, group: RaftGroupId, storage: &mut dyn Storage) -> Progress {
         let Some(&(file, bytes)) = self.files.last() else {
-            return TaskProgress::Done(Done::Erased(std::mem::take(&mut self.erased)));
+            return Progress::Done(Done::Erased(std::mem::take(&mut self.erased)));
         };
         let result = match self.left.take() {
             Some(left) => Ok(left),
@@ -47,7 +43,7 @@ impl Erase {
             self.files.pop();
             self.erased.push((file, result));
         }
-        TaskProgress::Bytes(STEP_BYTES)
+        Progress::Bytes(STEP_BYTES)
     }
 
     /// Erases one step's share of the `left` extents, or the header once none is left. Returns

@@ -12,7 +12,7 @@ use crate::dense::gather::{Gather, SweptBlock};
 use crate::dense::jobs::settle::{SettleProgress, Stretch};
 use crate::dense::jobs::settler::Settler;
 use crate::dense::jobs::walk::{JournalWalk, Met, Visited};
-use crate::dense::jobs::{Done, JobFiles, NewFile, Stop, TaskProgress};
+use crate::dense::jobs::{Done, JobFiles, NewFile, Progress, Stop};
 use crate::dense::outline::Run;
 use crate::dense::{Block, Class, Directory, Storage};
 use crate::journal::buffer::align_up;
@@ -112,7 +112,7 @@ impl Keep {
         &mut self,
         job_files: &mut JobFiles,
         storage: &mut dyn Storage,
-    ) -> Result<TaskProgress, Stop> {
+    ) -> Result<Progress, Stop> {
         if self.is_reading {
             return self.read_entry(job_files.group, storage);
         }
@@ -123,7 +123,7 @@ impl Keep {
             job_files.writer.as_mut().zip(self.leaving.next())
         {
             writer.add(storage, key, block.first..block.next, &batches, block.max_timestamp)?;
-            return Ok(TaskProgress::Bytes(batches.len()));
+            return Ok(Progress::Bytes(batches.len()));
         }
         let Some(FileEnd { lists: mut end, mut directory }) = self.staying.take() else {
             return Ok(self.divide());
@@ -137,13 +137,13 @@ impl Keep {
             end.extend(directory.encode(group));
             directory.file_bytes = segment_bytes + end.len() as u64;
             if let Err(why) = storage.keep(group, self.segment(), self.file, &end) {
-                return Ok(TaskProgress::Done(Done::Unkept(Some(why))));
+                return Ok(Progress::Done(Done::Unkept(Some(why))));
             }
             job_files.files.push(directory);
         }
         let reached = Position(until.0 + SEGMENT_HEADER_BYTES);
         let settlers = std::mem::take(&mut self.settlers);
-        Ok(TaskProgress::Done(Done::Settled(SettleProgress {
+        Ok(Progress::Done(Done::Settled(SettleProgress {
             reached,
             settlers,
             ..SettleProgress::default()
@@ -151,7 +151,7 @@ impl Keep {
     }
 
     /// Decides which runs stay in the segment, and which are copied to a file of their own.
-    fn divide(&mut self) -> TaskProgress {
+    fn divide(&mut self) -> Progress {
         let Stretch { segment_bytes, memory_bytes, .. } = self.stretch;
         let mut runs = std::mem::take(&mut self.runs);
         let compacted = &self.compacted;
@@ -181,7 +181,7 @@ impl Keep {
         let class = match runs.iter().map(|run| compacted.erasure(run)).max().unwrap_or_default() {
             // Runs of a topic with `max.compaction.lag.ms` couldn't be copied out. Keeping the
             // segment would leave their old values on the disk for too long.
-            Erasure::ByDeadline => return TaskProgress::Done(Done::Unkept(None)),
+            Erasure::ByDeadline => return Progress::Done(Done::Unkept(None)),
             Erasure::InSpareTime => Class::SegmentWithCompacted,
             Erasure::Never => Class::Segment,
         };
@@ -194,7 +194,7 @@ impl Keep {
         let (lists, blocks) = self.list_blocks(runs);
         let directory = Directory { dead_extents, ..Directory::new(self.file, class, blocks) };
         self.staying = Some(FileEnd { lists, directory });
-        TaskProgress::Bytes(0)
+        Progress::Bytes(0)
     }
 
     /// Does the next read of the runs that are copied out of the segment. After the last read,
@@ -204,14 +204,14 @@ impl Keep {
         mut sweep: Gather,
         job_files: &mut JobFiles,
         storage: &mut dyn Storage,
-    ) -> Result<TaskProgress, Stop> {
+    ) -> Result<Progress, Stop> {
         if let Some(read) = sweep.next_read() {
             let mut bytes = vec![0; read.bytes];
             if storage.read_journal(job_files.group, self.segment(), read.at, &mut bytes).is_ok() {
                 sweep.fill(&read, &bytes);
             }
             self.sweep = Some(sweep);
-            return Ok(TaskProgress::Bytes(read.bytes));
+            return Ok(Progress::Bytes(read.bytes));
         }
         let blocks = sweep.finish().map(|SweptBlock { key, block, batches }| {
             Some(LeavingBlock { key, block, batches: batches? })
@@ -220,7 +220,7 @@ impl Keep {
         let (Some(blocks), Some((_, file))) = (blocks, self.compacted.copied) else {
             // A run is damaged. The job that then copies the whole segment reports the damage, so
             // that it is repaired.
-            return Ok(TaskProgress::Done(Done::Unkept(None)));
+            return Ok(Progress::Done(Done::Unkept(None)));
         };
         let bytes = bytes_of(blocks.iter().map(|leaving| &leaving.block));
         self.leaving = blocks.into_iter();
@@ -232,7 +232,7 @@ impl Keep {
         &mut self,
         group: RaftGroupId,
         storage: &mut dyn Storage,
-    ) -> Result<TaskProgress, Stop> {
+    ) -> Result<Progress, Stop> {
         let Stretch { until, limit, term, segment_bytes, memory_bytes, .. } = self.stretch;
         let first = Position(until.0 - segment_bytes + SEGMENT_HEADER_BYTES);
         let begin = || JournalWalk::new(group, segment_bytes, first..limit, term, &self.settlers);
@@ -243,7 +243,7 @@ impl Keep {
         let (Met::Entry(Visited { entry, is_proven, .. }), true) =
             (walk.step(storage, &self.settlers)?, fits)
         else {
-            return Ok(TaskProgress::Done(Done::Unkept(None)));
+            return Ok(Progress::Done(Done::Unkept(None)));
         };
         let position = entry.header.position;
         let end = entry.end();
@@ -253,7 +253,7 @@ impl Keep {
             self.is_reading = false;
             self.walk = None;
         }
-        Ok(TaskProgress::Bytes((end.0 - position.0) as usize))
+        Ok(Progress::Bytes((end.0 - position.0) as usize))
     }
 
     /// Groups a segment's `runs` into scattered blocks, and advances each partition's settled

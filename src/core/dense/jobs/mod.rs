@@ -171,7 +171,7 @@ struct JobFiles {
 }
 
 /// The result of one small part of a task's work.
-enum TaskProgress {
+enum Progress {
     /// The task has read or written this many bytes, and goes on.
     Bytes(usize),
     Done(Done),
@@ -250,8 +250,8 @@ impl DenseJob {
                 Task::Pack(task) => task.advance(job_files, storage),
             };
             match progress {
-                Ok(TaskProgress::Bytes(more)) => bytes += more.max(ITEM_BYTES_MIN),
-                Ok(TaskProgress::Done(done)) => break Ok(done),
+                Ok(Progress::Bytes(more)) => bytes += more.max(ITEM_BYTES_MIN),
+                Ok(Progress::Done(done)) => break Ok(done),
                 Err(stop) => break Err(stop),
             }
             if bytes >= STEP_BYTES {
@@ -273,8 +273,8 @@ impl JobFiles {
         &mut self,
         storage: &mut dyn Storage,
         next: impl Iterator<Item = (PartitionKey, Block)>,
-    ) -> Option<TaskProgress> {
-        self.reader.prepare(storage, self.group, next).map(TaskProgress::Bytes)
+    ) -> Option<Progress> {
+        self.reader.prepare(storage, self.group, next).map(Progress::Bytes)
     }
 
     fn create(
@@ -283,10 +283,10 @@ impl JobFiles {
         NewFile { file, class }: NewFile,
         bytes: u64,
         frees_space: bool,
-    ) -> Result<TaskProgress, Stop> {
+    ) -> Result<Progress, Stop> {
         self.writer = Some(DenseWriter::new(self.group, file, class).tagged(self.cluster_tag));
         storage.create(self.group, file, bytes, frees_space)?;
-        Ok(TaskProgress::Bytes(0))
+        Ok(Progress::Bytes(0))
     }
 
     fn finish(

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use crate::dense::block::{Block, bytes_of};
 use crate::dense::format::{Class, FOOTER_BYTES};
-use crate::dense::jobs::rewrite::RewrittenBlocks;
-use crate::dense::jobs::{Done, JobFiles, Stop, TaskProgress};
+use crate::dense::jobs::rewrite::Source;
+use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::storage::Storage;
 use crate::dense::writer::DenseWriter;
 use hutong_protocol::model::failure::IoFailure;
@@ -23,7 +23,7 @@ const BYTES_PER_BLOCK: usize = 128;
 #[derive(Debug)]
 pub struct Pack {
     number: DenseId,
-    sources: BTreeMap<PartitionKey, RewrittenBlocks>,
+    sources: BTreeMap<PartitionKey, Source>,
     /// The bytes of an older pack from which the blocks are taken. `None` if they are read from the
     /// disk.
     old: Option<Bytes>,
@@ -38,12 +38,7 @@ pub struct Pack {
 
 impl Pack {
     /// A task that makes the pack with this number. `full` is the size of a full pack in bytes.
-    pub fn new(
-        number: DenseId,
-        sources: Vec<RewrittenBlocks>,
-        old: Option<Bytes>,
-        full: usize,
-    ) -> Pack {
+    pub fn new(number: DenseId, sources: Vec<Source>, old: Option<Bytes>, full: usize) -> Pack {
         let blocks = sources
             .iter()
             .flat_map(|source| source.blocks.iter().map(|block| (source.key, *block)));
@@ -73,7 +68,7 @@ impl Pack {
         &mut self,
         files: &mut JobFiles,
         storage: &mut dyn Storage,
-    ) -> Result<TaskProgress, Stop> {
+    ) -> Result<Progress, Stop> {
         if let Some(progress) = files.prepare(storage, self.unread.iter().copied()) {
             return Ok(progress);
         }
@@ -90,24 +85,20 @@ impl Pack {
                 }
             };
             self.read.insert((key, block.first), (block, batches));
-            return Ok(TaskProgress::Bytes(if block.is_scattered() {
-                0
-            } else {
-                block.read_bytes()
-            }));
+            return Ok(Progress::Bytes(if block.is_scattered() { 0 } else { block.read_bytes() }));
         }
         let begin =
             || DenseWriter::new(files.group, self.number, Class::Lasting).in_memory(self.bytes);
         let mut writer = self.writer.take().unwrap_or_else(begin);
         let Some(((key, _), (block, batches))) = self.read.pop_first() else {
             let (directory, object) = writer.into_bytes(Vec::new());
-            return Ok(TaskProgress::Done(Done::Packed(directory, object.into())));
+            return Ok(Progress::Done(Done::Packed(directory, object.into())));
         };
         if self.sources[&key].stays_apart(writer.open_block(), &block, &batches) {
             writer.cut(storage)?;
         }
         writer.add(storage, key, block.first..block.next, &batches, block.max_timestamp)?;
         self.writer = Some(writer);
-        Ok(TaskProgress::Bytes(batches.len()))
+        Ok(Progress::Bytes(batches.len()))
     }
 }

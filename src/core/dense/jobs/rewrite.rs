@@ -13,7 +13,7 @@ use super::NewFile;
 use crate::dense::block::bytes_of;
 use crate::dense::jobs::key_map::KeyMap;
 use crate::dense::jobs::outcomes::Outcomes;
-use crate::dense::jobs::{Done, JobFiles, Stop, TaskProgress};
+use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::{Block, Cleaned, Storage};
 use hutong_protocol::kafka::compact::{self, Keyed};
 use hutong_protocol::kafka::record_batch;
@@ -23,7 +23,7 @@ use hutong_protocol::model::time::Wallclock;
 
 /// The blocks of one partition that are rewritten.
 #[derive(Debug)]
-pub struct RewrittenBlocks {
+pub struct Source {
     pub key: PartitionKey,
     pub blocks: Vec<Block>,
     /// Retention deletes a block as a whole. So blocks are only joined if their timestamps fall
@@ -72,7 +72,7 @@ pub struct OutputFiles {
 /// The task that merges or compacts blocks into new dense files.
 #[derive(Debug)]
 pub struct Rewrite {
-    pub sources: Vec<RewrittenBlocks>,
+    pub sources: Vec<Source>,
     output: NewFile,
     frees_space: bool,
     /// The next file needs at most this many bytes of free disk space.
@@ -97,12 +97,7 @@ pub struct Rewrite {
 
 impl Rewrite {
     /// A task that writes these sources to one file.
-    pub fn new(
-        output: NewFile,
-        sources: Vec<RewrittenBlocks>,
-        keys: KeyMap,
-        frees_space: bool,
-    ) -> Rewrite {
+    pub fn new(output: NewFile, sources: Vec<Source>, keys: KeyMap, frees_space: bool) -> Rewrite {
         Rewrite {
             left_bytes: bytes_of(sources.iter().flat_map(|source| &source.blocks)),
             sources,
@@ -132,7 +127,7 @@ impl Rewrite {
         job_files: &mut JobFiles,
         storage: &mut dyn Storage,
         now: Wallclock,
-    ) -> Result<TaskProgress, Stop> {
+    ) -> Result<Progress, Stop> {
         if let Some(progress) = job_files.prepare(storage, self.next_blocks()) {
             return Ok(progress);
         }
@@ -150,7 +145,7 @@ impl Rewrite {
             self.source += 1;
             self.mapped = 0;
             self.copied = 0;
-            return Ok(TaskProgress::Bytes(0));
+            return Ok(Progress::Bytes(0));
         };
         if let Some(output_files) = self.output_files
             && writer.bytes() >= output_files.bytes
@@ -177,7 +172,7 @@ impl Rewrite {
             writer.cut(storage)?;
         }
         writer.add(storage, source.key, block.first..block.next, batches, block.max_timestamp)?;
-        Ok(TaskProgress::Bytes(block.read_bytes()))
+        Ok(Progress::Bytes(block.read_bytes()))
     }
 
     /// The blocks of the partitions that are merged, and not compacted.
@@ -203,7 +198,7 @@ impl Rewrite {
         &mut self,
         job_files: &mut JobFiles,
         storage: &mut dyn Storage,
-    ) -> Result<TaskProgress, Stop> {
+    ) -> Result<Progress, Stop> {
         let source = &mut self.sources[self.source];
         let round = source.round.as_mut().expect("only a round needs keys");
         let cleaned = source.cleaned.get_or_insert_default();
@@ -216,7 +211,7 @@ impl Rewrite {
         }
         self.mapped += 1;
         if block.next <= dirty {
-            return Ok(TaskProgress::Bytes(0));
+            return Ok(Progress::Bytes(0));
         }
         let batches = job_files.reader.read(storage, job_files.group, source.key, block)?;
         let all = record_batch::batches(batches);
@@ -233,7 +228,7 @@ impl Rewrite {
         if round.until < block.next {
             self.left_bytes -= bytes_of(&source.blocks.split_off(self.mapped));
         }
-        Ok(TaskProgress::Bytes(block.read_bytes()))
+        Ok(Progress::Bytes(block.read_bytes()))
     }
 
     /// Ends the dense file that is being written. Each file of a round of compaction records the
@@ -244,7 +239,7 @@ impl Rewrite {
         job_files: &mut JobFiles,
         storage: &mut dyn Storage,
         now: Wallclock,
-    ) -> Result<TaskProgress, Stop> {
+    ) -> Result<Progress, Stop> {
         let mut states = Vec::new();
         let mut is_round = false;
         let until = self.source + usize::from(self.copied > 0);
@@ -270,11 +265,11 @@ impl Rewrite {
         let read_bytes = std::mem::take(&mut self.read_bytes);
         let done =
             if is_round { Done::Compacted { read_bytes, still_reads } } else { Done::Merged };
-        Ok(TaskProgress::Done(done))
+        Ok(Progress::Done(done))
     }
 }
 
-impl RewrittenBlocks {
+impl Source {
     /// Whether these batches of a block must not be joined to the block that the writer has `open`.
     pub(super) fn stays_apart(&self, open: Option<Block>, block: &Block, batches: &[u8]) -> bool {
         let period = |timestamp: i64| timestamp / self.period_ms.max(1);

@@ -11,7 +11,7 @@ use rustc_hash::FxHashSet;
 use super::NewFile;
 use crate::dense::jobs::settler::Settler;
 use crate::dense::jobs::walk::{EntryCursor, JournalWalk, Met, Visited};
-use crate::dense::jobs::{Done, JobFiles, Stop, TaskProgress};
+use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::outline::Run;
 use crate::dense::{Class, Storage};
 use hutong_protocol::limits::{DAMAGED_PLACES_MAX, ENTRY_ALIGN_BYTES};
@@ -129,7 +129,7 @@ impl Settle {
         &mut self,
         job_files: &mut JobFiles,
         storage: &mut dyn Storage,
-    ) -> Result<TaskProgress, Stop> {
+    ) -> Result<Progress, Stop> {
         if !matches!(self.stage, SettleStage::Writing) {
             return self.read_entry(job_files.group, storage);
         }
@@ -137,7 +137,7 @@ impl Settle {
             self.data.clear();
             storage.swap_memory(&mut self.data);
             self.progress.settlers = std::mem::take(&mut self.settlers);
-            return Ok(TaskProgress::Done(Done::Settled(std::mem::take(&mut self.progress))));
+            return Ok(Progress::Done(Done::Settled(std::mem::take(&mut self.progress))));
         };
         let class = run.class;
         let Some(writer) = &mut job_files.writer else {
@@ -152,14 +152,14 @@ impl Settle {
         if self.runs.last().is_none_or(|next| next.class != class) {
             job_files.finish(storage, Vec::new())?;
         }
-        Ok(TaskProgress::Bytes(batches.len()))
+        Ok(Progress::Bytes(batches.len()))
     }
 
     fn read_entry(
         &mut self,
         group: RaftGroupId,
         storage: &mut dyn Storage,
-    ) -> Result<TaskProgress, Stop> {
+    ) -> Result<Progress, Stop> {
         let Stretch { from, limit, term, segment_bytes, .. } = self.stretch;
         let mut walk = self.walk.take().unwrap_or_else(|| {
             storage.swap_memory(&mut self.data);
@@ -177,7 +177,7 @@ impl Settle {
         };
         if goes_on && walk.cursor.position < limit {
             self.walk = Some(walk);
-            return Ok(TaskProgress::Bytes(bytes.max(ENTRY_ALIGN_BYTES)));
+            return Ok(Progress::Bytes(bytes.max(ENTRY_ALIGN_BYTES)));
         }
         match std::mem::replace(&mut self.stage, SettleStage::Writing) {
             SettleStage::Gathering => self.progress.damage = self.hole.map(EntryCursor::into_pair),
@@ -197,7 +197,7 @@ impl Settle {
         self.progress.met_bad_sector = walk.met_bad_sector;
         self.runs
             .sort_unstable_by_key(|run| std::cmp::Reverse((run.class, run.key, run.data.start)));
-        Ok(TaskProgress::Bytes(size_of_val(&self.runs[..])))
+        Ok(Progress::Bytes(size_of_val(&self.runs[..])))
     }
 
     /// Handles the next journal entry. Returns whether the job should read another one.

@@ -7,19 +7,18 @@ use std::collections::BTreeSet;
 
 use super::{Access, AccessChange};
 use crate::metadata::setting::{
-    ConfigChange, ConfigError, ConfigSource, DescribedConfig, Setting, Value, ValueRule, boolean,
-    text,
+    ConfigChange, ConfigError, ConfigSource, DescribedConfig, Rule, Setting, Value, boolean, text,
 };
 
 const AUTHORIZER: Setting = boolean("hutong.authorizer", false)
     .about("Whether ACLs count. If not, every client may do everything.");
 const OPEN_WITHOUT_ACL: Setting = boolean("allow.everyone.if.no.acl.found", false)
     .about("Whether every client may do everything with a resource that has no ACL.");
-const SUPER_USERS: Setting = text("super.users", "", ValueRule::Any)
+const SUPER_USERS: Setting = text("super.users", "", Rule::Any)
     .about("Principals that may do everything, with semicolons between them.");
 const NODE_SUPER_USERS: Setting = Setting {
     name: "hutong.node.super.users",
-    rule: ValueRule::ReadOnly { why: "It is set with --super-users when the node is started" },
+    rule: Rule::ReadOnly { why: "It is set with --super-users when the node is started" },
     documentation: "Principals that may do everything on this node.",
     ..SUPER_USERS
 };

@@ -6,11 +6,11 @@ const LIST: Setting = Setting {
     name: "list",
     kind: ConfigKind::List,
     default: DefaultValue::Text("a,b"),
-    rule: ValueRule::Boolean,
+    rule: Rule::Boolean,
     documentation: "",
 };
 
-fn accepts(rule: ValueRule, text: &str) -> bool {
+fn accepts(rule: Rule, text: &str) -> bool {
     Setting { rule, ..LIST }.parse(text).is_ok()
 }
 
@@ -23,29 +23,29 @@ fn changed(current: &[(&str, &str)], change: ConfigChange, replace_all: bool) ->
 
 #[test]
 fn rules_accept_and_refuse() {
-    assert!(accepts(ValueRule::Boolean, " TRUE ") && accepts(ValueRule::Boolean, "false"));
-    assert!(!accepts(ValueRule::Boolean, "1") && !accepts(ValueRule::Boolean, ""));
-    let number = ValueRule::Number { min: -1, max: 10 };
+    assert!(accepts(Rule::Boolean, " TRUE ") && accepts(Rule::Boolean, "false"));
+    assert!(!accepts(Rule::Boolean, "1") && !accepts(Rule::Boolean, ""));
+    let number = Rule::Number { min: -1, max: 10 };
     assert!(accepts(number, "-1") && accepts(number, "10") && accepts(number, "+3"));
     for text in ["-2", "11", "1.0", "", "x", "99999999999999999999", "0x1"] {
         assert!(!accepts(number, text), "{text}");
     }
-    assert!(accepts(ValueRule::Ratio, "0.5") && accepts(ValueRule::Ratio, "1"));
+    assert!(accepts(Rule::Ratio, "0.5") && accepts(Rule::Ratio, "1"));
     for text in ["NaN", "inf", "-0.1", "1.01", ""] {
-        assert!(!accepts(ValueRule::Ratio, text), "{text}");
+        assert!(!accepts(Rule::Ratio, text), "{text}");
     }
     for text in ["3.0-IV1", "2.8", "0.10.2-IV0"] {
-        assert!(accepts(ValueRule::KafkaVersion, text), "{text}");
+        assert!(accepts(Rule::KafkaVersion, text), "{text}");
     }
     for text in ["", "3", "x.y", "3.0-", "3.0-IVx"] {
-        assert!(!accepts(ValueRule::KafkaVersion, text), "{text}");
+        assert!(!accepts(Rule::KafkaVersion, text), "{text}");
     }
-    assert!(!accepts(ValueRule::ReadOnly { why: "" }, "a"));
+    assert!(!accepts(Rule::ReadOnly { why: "" }, "a"));
 }
 
 #[test]
 fn errors_name_setting_value_and_what_is_allowed() {
-    let setting = Setting { rule: ValueRule::Number { min: 1, max: 5 }, ..LIST };
+    let setting = Setting { rule: Rule::Number { min: 1, max: 5 }, ..LIST };
     assert_eq!(
         setting.parse("9").unwrap_err().to_string(),
         "Invalid value \"9\" for configuration list: Value must be a whole number from 1 to 5"

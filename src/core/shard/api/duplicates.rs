@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, ReadFor};
+use crate::shard::api::fetch::{Read, ReadFor, ReadResult};
 use crate::shard::api::work::ApiWork;
 use crate::shard::log::duplicates::{BatchComparison, Fingerprint};
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
@@ -90,8 +90,7 @@ impl ApiWork<'_> {
         let number = duplicates.next_number;
         duplicates.next_number += 1;
         let offsets = comparison.stored.base_offset..comparison.stored.base_offset + 1;
-        let read =
-            BrokerRead { place, offsets, bytes_max: None, committed_only: false, since: None };
+        let read = Read { place, offsets, bytes_max: None, committed_only: false, since: None };
         let (fetches, mut context) = self.fetching();
         match fetches.read_for_broker(now, ReadFor::Duplicate(number), read, &mut context) {
             Some(found) => self.compare(comparison, found),
@@ -103,7 +102,7 @@ impl ApiWork<'_> {
         }
     }
 
-    fn compare(&mut self, comparison: BatchComparison, found: Result<BrokerReadResult, ErrorCode>) {
+    fn compare(&mut self, comparison: BatchComparison, found: Result<ReadResult, ErrorCode>) {
         let outcome = match found {
             Ok(found) => comparison.outcome(&found, &mut self.apis.produce.decompressed_bytes),
             // The partition has left this shard, so the producer must ask its new leader.
@@ -117,7 +116,7 @@ impl ApiWork<'_> {
 }
 
 impl BatchComparison {
-    fn outcome(&self, found: &BrokerReadResult, decompressed: &mut u64) -> ProduceOutcome {
+    fn outcome(&self, found: &ReadResult, decompressed: &mut u64) -> ProduceOutcome {
         let mut batches = found.batches();
         let stored = batches.find(|(_, header)| header.base_offset == self.stored.base_offset);
         let Some((bytes, header)) = stored else { return ProduceOutcome::Appended(self.stored) };

@@ -17,14 +17,14 @@ use bytes::Bytes;
 
 use crate::metadata::{Catalog, PartitionPlacement, Topic};
 use crate::replica::read_index::ReadIndexCheck;
-use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, ReadFor};
+use crate::shard::api::fetch::{Read, ReadFor, ReadResult};
 use crate::shard::api::work::ApiWork;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::{
-    LogAnswer, LogPart, LogRequest, RegistryTopic, SchemaInput, SchemaOutput, SchemasWriter,
+    LogAnswer, LogPart, LogRequest, RegistryTopic, SchemaInput, SchemaOutput, Writer,
 };
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::log::Log;
 use crate::shard::log::outcome::ProduceOutcome;
@@ -99,7 +99,7 @@ impl ApiWork<'_> {
             }
             SchemaInput::Checked { number, verdicts } => {
                 let dated = self.storage.clocks.for_dates(now);
-                let is_serving = self.state == Lifecycle::Serving;
+                let is_serving = self.state == State::Serving;
                 self.produce().on_verdicts(dated, number, verdicts, is_serving);
             }
         }
@@ -153,7 +153,7 @@ impl ApiWork<'_> {
 
     /// The log of a group that this shard leads, and whose earlier entries it has all applied.
     fn led(&self, group: RaftGroupId) -> Option<&Log> {
-        let log = &self.groups.get(group).filter(|_| self.state == Lifecycle::Serving)?.log;
+        let log = &self.groups.get(group).filter(|_| self.state == State::Serving)?.log;
         (log.is_serving() && log.replica.is_leader() && log.is_current()).then_some(log)
     }
 
@@ -293,12 +293,12 @@ impl ApiWork<'_> {
         let end = partition.high_watermark().0;
         let offsets = from.max(partition.log_start().0)..end;
         if offsets.is_empty() {
-            return Ok(Some(answer_to_read(topic, end, Ok(BrokerReadResult::nothing(end..end)))));
+            return Ok(Some(answer_to_read(topic, end, Ok(ReadResult::nothing(end..end)))));
         }
         let waiting = self.apis.schemas.waiting.get_mut(&number).expect("it was just seen");
         waiting.step = LogReadStage::Reading { topic, end };
         let bytes_max = Some(SCHEMA_LOG_PART_BYTES);
-        let read = BrokerRead { place, offsets, bytes_max, committed_only: false, since: None };
+        let read = Read { place, offsets, bytes_max, committed_only: false, since: None };
         let (fetches, mut context) = self.fetching();
         let found = fetches.read_for_broker(now.time, ReadFor::Schemas(number), read, &mut context);
         Ok(found.map(|found| answer_to_read(topic, end, found)))
@@ -334,9 +334,9 @@ fn open_partition<'a>(
 
 fn facts_of(catalog: &Catalog, topic: &Topic) -> RegistryTopic {
     let writer = match topic.is_registry() {
-        true => SchemasWriter::Registry,
-        false if topic.config.is_mirror => SchemasWriter::Mirror,
-        false => SchemasWriter::Clients,
+        true => Writer::Registry,
+        false if topic.config.is_mirror => Writer::Mirror,
+        false => Writer::Clients,
     };
     RegistryTopic {
         id: topic.id,
@@ -350,7 +350,7 @@ fn facts_of(catalog: &Catalog, topic: &Topic) -> RegistryTopic {
 fn answer_to_read(
     topic: RegistryTopic,
     end: i64,
-    found: Result<BrokerReadResult, ErrorCode>,
+    found: Result<ReadResult, ErrorCode>,
 ) -> LogAnswer {
     match found {
         Ok(found) => {

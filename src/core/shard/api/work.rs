@@ -7,7 +7,7 @@ use crate::shard::api::fetch::{FetchContext, Fetches};
 use crate::shard::api::produce::Produce;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::clients::Clients;
 use crate::shard::cluster::Cluster;
 use crate::shard::peers::Peers;
@@ -19,7 +19,7 @@ use crate::shard::storage::work::StorageWork;
 /// need.
 pub(crate) struct ApiWork<'a> {
     pub config: &'a ShardConfig,
-    pub state: Lifecycle,
+    pub state: State,
     pub apis: &'a mut Apis,
     pub clients: &'a mut Clients,
     pub cluster: &'a mut Cluster,

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::packs::ObjectName;
+use crate::packs::Name;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 
 /// A request to the bucket. Each gets exactly one event with its result. A request that hangs fails
@@ -12,15 +12,15 @@ use hutong_protocol::kafka::bucket_fields::BucketHealth;
 #[derive(Debug)]
 pub enum BucketRequest {
     /// Upload an object, in one attempt.
-    Put { name: ObjectName, bytes: Bytes },
+    Put { name: Name, bytes: Bytes },
     /// Read a whole object.
-    Get { name: ObjectName },
+    Get { name: Name },
     /// Read a part of a pack, for consumers.
-    Read { name: ObjectName, range: Range<u64>, read: u64 },
+    Read { name: Name, range: Range<u64>, read: u64 },
     /// Read the last byte of a pack that should be `length` bytes long, to see that the pack exists
     /// and can be read. A thorough check also reads the rest, unless the bucket has checksums of
     /// its own.
-    Check { name: ObjectName, length: u64, is_thorough: bool },
+    Check { name: Name, length: u64, is_thorough: bool },
 }
 
 /// The result of a request, or a notification from the node's thread that monitors the bucket.
@@ -28,11 +28,11 @@ pub enum BucketRequest {
 pub enum BucketEvent {
     /// An upload is done. After a failure, the object may exist all the same, now or later.
     Put {
-        name: ObjectName,
+        name: Name,
         result: Result<(), ObjectFailure>,
     },
     Got {
-        name: ObjectName,
+        name: Name,
         result: Result<Bytes, ObjectFailure>,
     },
     Read {
@@ -40,7 +40,7 @@ pub enum BucketEvent {
         result: Result<Bytes, ObjectFailure>,
     },
     Checked {
-        name: ObjectName,
+        name: Name,
         result: Result<(), ObjectFailure>,
     },
     State(BucketState),

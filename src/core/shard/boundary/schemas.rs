@@ -68,7 +68,7 @@ pub enum LogAnswer {
 pub struct RegistryTopic {
     pub id: TopicId,
     pub group: RaftGroupId,
-    pub writer: SchemasWriter,
+    pub writer: Writer,
     /// See [`Catalog::restores`](crate::metadata::Catalog::restores).
     pub restores: u32,
     /// Whether a topic of this name in this cluster was ever promoted from a read-only copy, after
@@ -78,7 +78,7 @@ pub struct RegistryTopic {
 
 /// The kind of writer that owns the topic `_schemas`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SchemasWriter {
+pub enum Writer {
     Registry,
     Mirror,
     /// Ordinary Kafka clients, such as an external schema registry.

@@ -2,7 +2,7 @@
 
 /// Whether a shard starts, serves clients, or stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lifecycle {
+pub(crate) enum State {
     Starting,
     Serving,
     Stopping,

@@ -18,7 +18,7 @@ use crate::shard::boundary::gossip::Staleness;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::RequestId;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::clients::Clients;
 use crate::shard::clients::access::audit::{BY_CERTIFICATE, Reported};
 use crate::shard::clients::access::checks::Checks;
@@ -71,7 +71,7 @@ pub(crate) struct AccessMaintenance {
 /// The parts of the shard that admitting clients needs.
 pub(crate) struct Admission<'a> {
     pub config: &'a ShardConfig,
-    pub state: Lifecycle,
+    pub state: State,
     pub clients: &'a mut Clients,
     pub cluster: &'a Cluster,
     pub peers: &'a mut Peers,
@@ -225,7 +225,7 @@ impl Admission<'_> {
         for denial in self.clients.sessions.take_denials() {
             self.login(now).audit.denied(&denial.client, &denial.action, &denial.why);
         }
-        let is_due = |at: Time| at <= now.time || self.state == Lifecycle::Stopping;
+        let is_due = |at: Time| at <= now.time || self.state == State::Stopping;
         if self.clients.access.reported.next_deadline().is_some_and(is_due) {
             self.login(now).audit.flush();
         }

@@ -8,9 +8,9 @@ use crate::metadata::layout::loads::Loads;
 use crate::metadata::layout::room::DiskUse;
 use crate::metadata::{Layout, Topic};
 use crate::shard::boundary::input::DiskSpace;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::Cluster;
-use crate::shard::peers::wire::admin_call::LayoutChange;
+use crate::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 
@@ -21,14 +21,14 @@ impl Cluster {
     /// Why the change is refused.
     pub(crate) fn layout_after(
         &self,
-        change: &LayoutChange,
+        change: &Change,
         loads: &Loads,
-        state: Lifecycle,
+        state: State,
     ) -> Result<Layout, AdminRefusal> {
         let next = self.planned(change, loads, |group| self.state_of(group, state))?;
         match change {
-            LayoutChange::Forget { node } => self.check_left(*node)?,
-            LayoutChange::BalanceLoads { .. } => self.check_balance(&next, loads)?,
+            Change::Forget { node } => self.check_left(*node)?,
+            Change::BalanceLoads { .. } => self.check_balance(&next, loads)?,
             _ => {}
         }
         Ok(next)
@@ -42,20 +42,20 @@ impl Cluster {
         &self,
         node: NodeId,
         loads: &Loads,
-        state: Lifecycle,
+        state: State,
     ) -> Result<BTreeSet<String>, AdminRefusal> {
         let emptied = |group| GroupState {
             voters: self.state_of(group, state).voters,
             ..GroupState::default()
         };
-        let next = self.planned(&LayoutChange::Remove { node }, loads, emptied)?;
+        let next = self.planned(&Change::Remove { node }, loads, emptied)?;
         let lost = next.group_ids().filter(|group| next.is_given_up(*group));
         Ok(lost.flat_map(|group| self.state_of(group, state).topics).collect())
     }
 
     fn planned(
         &self,
-        change: &LayoutChange,
+        change: &Change,
         loads: &Loads,
         state_of: impl Fn(RaftGroupId) -> GroupState,
     ) -> Result<Layout, AdminRefusal> {
@@ -103,7 +103,7 @@ impl Cluster {
         loads
     }
 
-    fn state_of(&self, group: RaftGroupId, state: Lifecycle) -> GroupState {
+    fn state_of(&self, group: RaftGroupId, state: State) -> GroupState {
         let catalog = &self.control.catalog;
         let (deleted, topics): (Vec<_>, Vec<_>) =
             catalog.topics_in(group).partition(|topic| catalog.trash().get(&topic.id).is_some());
@@ -119,10 +119,10 @@ impl Cluster {
     /// dead nodes that are being removed, if the group must still depend on them. That is the case
     /// if the group was moving to other nodes and all of those run, since they would otherwise have
     /// elected a leader.
-    fn missing_voters(&self, group: RaftGroupId, state: Lifecycle) -> Vec<NodeId> {
+    fn missing_voters(&self, group: RaftGroupId, state: State) -> Vec<NodeId> {
         let layout = self.control.catalog.layout();
         let place = &layout.groups[group.0 as usize];
-        let waits_for_others = state == Lifecycle::Serving
+        let waits_for_others = state == State::Serving
             && self.view.last_term(group).is_none()
             && place.nodes.iter().any(|node| !place.born.contains(node))
             && place.nodes.iter().all(|node| self.view.is_up(*node));

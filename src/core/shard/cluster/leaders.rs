@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use crate::shard::boundary::gossip::Staleness;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::catalog_control::CatalogControl;
 use crate::shard::cluster::view::ClusterView;
 use crate::shard::peers::Peers;
@@ -70,7 +70,7 @@ impl Leadership {
 /// The parts of the shard that moving leaders needs.
 pub(crate) struct Balance<'a> {
     pub node: NodeId,
-    pub state: Lifecycle,
+    pub state: State,
     /// Whether this node can't serve clients because the cluster's feature level is too low.
     pub is_held_up: bool,
     pub control: &'a CatalogControl,
@@ -89,12 +89,11 @@ impl Balance<'_> {
     /// other node will do.
     pub(crate) fn move_leaders(&mut self, now: Time) {
         self.check_space(now);
-        if self.state == Lifecycle::Stopping {
+        if self.state == State::Stopping {
             return self.hand_over(now);
         }
         let checks_disks = self.leadership.next_disk_check <= now;
-        if (now < self.leadership.next_balance && !checks_disks) || self.state == Lifecycle::Stopped
-        {
+        if (now < self.leadership.next_balance && !checks_disks) || self.state == State::Stopped {
             return;
         }
         self.leadership.next_balance = now + BALANCE_INTERVAL;
@@ -145,7 +144,7 @@ impl Balance<'_> {
         let is_holder = holders.contains(&own);
         // A node that was removed from group 0 and then restarted will never serve. So it must
         // transfer its groups now.
-        if self.state != Lifecycle::Serving && is_holder {
+        if self.state != State::Serving && is_holder {
             return None;
         }
         if let Some(node) = best_linked(holders).filter(|node| unreached(node) < unreached(&own)) {

@@ -11,7 +11,7 @@ use crate::metadata::layout::overload::{LeaderPlan, Overload, rate_in_words};
 use crate::metadata::relief::{Measured, Relief};
 use crate::metadata::{Applied, BalanceMode, CatalogError, Command, MoveChange, MoveTarget};
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::control::reports::REPORT_LIFE;
 use crate::shard::control::traffic_window::TrafficWindow;
@@ -56,7 +56,7 @@ impl Controlling<'_> {
     /// Measures the traffic, and acts if a shard has been overloaded for long enough.
     pub(crate) fn poll_balancer(&mut self, now: Now) {
         let decides = self.groups.leads_catalog()
-            && self.state == Lifecycle::Serving
+            && self.state == State::Serving
             && self.cluster.balance_mode(self.config) > BalanceMode::Off
             && self.plane.balancer.proposed.is_empty();
         if !decides {

@@ -2,7 +2,7 @@
 //! of theirs, and asks them to confirm its catalog.
 
 use crate::shard::boundary::gossip::{CatalogMark, Overview, ShardReport, Staleness};
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::control::confirmations::Confirmed;
 use crate::shard::control::work::Controlling;
 use crate::shard::peers::wire::gossip::Gossip;
@@ -23,8 +23,7 @@ impl Controlling<'_> {
             node: own,
             age_ms: 0,
             // Without a version, the gossip tells that this node takes no more requests.
-            catalog: catalog
-                .filter(|_| !matches!(self.state, Lifecycle::Stopping | Lifecycle::Stopped)),
+            catalog: catalog.filter(|_| !matches!(self.state, State::Stopping | State::Stopped)),
             is_out_of_date: staleness != Staleness::Current,
             hears: heard.collect(),
             leads: self.cluster.view.in_sync_with(own).cloned().collect(),
@@ -55,7 +54,7 @@ impl Controlling<'_> {
 
     /// Whether the catalog has been behind for so long that a majority should confirm it.
     pub(crate) fn doubts_catalog(&self, now: Time) -> bool {
-        self.state == Lifecycle::Serving && self.plane.catalog_lag.has_doubt(now)
+        self.state == State::Serving && self.plane.catalog_lag.has_doubt(now)
     }
 
     /// Stores the gossip of another node. Returns false if it is old, or of no other member.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::metadata::layout::growth::{Circumstances, JournalRoom, SeenNode, Supply};
 use crate::metadata::{Applied, CatalogError, Layout};
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::control::work::Controlling;
 use hutong_protocol::model::ids::NodeId;
@@ -120,7 +120,7 @@ impl Controlling<'_> {
         let decides = self.groups.leads_catalog()
             && self.cluster.control.has_catalog()
             && !self.cluster.options.is_pending
-            && matches!(self.state, Lifecycle::Starting | Lifecycle::Serving);
+            && matches!(self.state, State::Starting | State::Serving);
         if !decides {
             return None;
         }

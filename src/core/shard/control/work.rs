@@ -7,7 +7,7 @@ use crate::metadata::{Command, Layout};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::control::ControlPlane;
@@ -18,7 +18,7 @@ use crate::shard::replication::groups::RaftGroups;
 /// The parts of the shard that the control plane needs.
 pub(crate) struct Controlling<'a> {
     pub config: &'a ShardConfig,
-    pub state: Lifecycle,
+    pub state: State,
     pub disk_space: Option<DiskSpace>,
     pub clocks: &'a Clocks,
     pub plane: &'a mut ControlPlane,

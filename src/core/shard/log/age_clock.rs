@@ -15,7 +15,7 @@ use std::time::Duration;
 use crate::metadata::retention_rules::RetentionRules;
 use crate::metadata::{Trashed, legacy};
 use crate::shard::boundary::ages::{AgeNotes, ClockJump, Spared};
-use crate::shard::log::retention::RetainedPartition;
+use crate::shard::log::retention::Retained;
 use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
 use hutong_protocol::model::ids::FirstKey;
 use hutong_protocol::model::release::FeatureLevel;
@@ -146,7 +146,7 @@ impl AgeClock {
         &self,
         now: Now,
         ms: i64,
-        stored: &RetainedPartition<'_>,
+        stored: &Retained<'_>,
         rules: RetentionRules,
     ) -> Option<i64> {
         if rules.has_deadline {

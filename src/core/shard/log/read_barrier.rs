@@ -27,7 +27,7 @@ use crate::shard::boundary::config::ShardConfig;
 use crate::shard::log::Log;
 use crate::shard::log::age_clock::AgeClock;
 use crate::shard::log::partitions::PartitionSlot;
-use crate::shard::log::retention::RetainedPartition;
+use crate::shard::log::retention::Retained;
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
@@ -209,7 +209,7 @@ impl BarrierProof<'_> {
     pub(crate) fn retention(
         &self,
         log: &Log,
-        stored: &RetainedPartition<'_>,
+        stored: &Retained<'_>,
         rules: RetentionRules,
         Limit { ms, bytes }: Limit,
     ) -> Retention {

@@ -271,8 +271,8 @@ fn moves(
     let mut expiries = Expiries::default();
     let is_held = catalog.broker_config().holds_retention;
     for partition in log.partitions.within(slots) {
-        let Some(stored) = RetainedPartition::of(log, partition, catalog) else { continue };
-        let RetainedPartition { topic, number, .. } = stored;
+        let Some(stored) = Retained::of(log, partition, catalog) else { continue };
+        let Retained { topic, number, .. } = stored;
         // A fenced partition's log start may already be in the state snapshot that is sent to its
         // copy. If it advanced here, clients would see it go back after the move.
         if log.is_closed(partition.key, catalog.version) {
@@ -306,7 +306,7 @@ fn moves(
 
 /// A partition, with the settings and state that retention needs to judge it.
 #[derive(Clone, Copy)]
-pub(crate) struct RetainedPartition<'a> {
+pub(crate) struct Retained<'a> {
     pub catalog: &'a Catalog,
     pub topic: &'a Topic,
     pub number: i32,
@@ -325,18 +325,18 @@ pub(crate) struct RetentionCut {
     pub start: Offset,
 }
 
-impl<'a> RetainedPartition<'a> {
+impl<'a> Retained<'a> {
     /// A partition of a log. `None` if the catalog doesn't know it.
     pub fn of(
         log: &'a Log,
         partition: &'a Partition,
         catalog: &'a Catalog,
-    ) -> Option<RetainedPartition<'a>> {
+    ) -> Option<Retained<'a>> {
         let (topic, number) = catalog.stored_partition(partition.key)?;
         let settled = &log.settled;
         let stores = &log.stores;
         let packed_end = log.packed_end(partition);
-        Some(RetainedPartition { catalog, topic, number, partition, settled, stores, packed_end })
+        Some(Retained { catalog, topic, number, partition, settled, stores, packed_end })
     }
 
     pub fn first_key(&self) -> FirstKey {

@@ -33,7 +33,7 @@ pub enum StateKind {
 /// The committed state of each kind.
 #[derive(Clone, Debug, Default)]
 pub struct Stores {
-    pub consumer_groups: coordinator::GroupStore,
+    pub consumer_groups: coordinator::Store,
     pub transactions: transactions::TransactionStore,
     pub queues: queues::QueueStore,
     pub packs: packs::PackStore,
@@ -212,9 +212,9 @@ impl Stores {
     /// Applies records about consumer groups. It skips staged offsets whose transaction has ended
     /// while they waited to be appended, since nothing would ever commit or drop them.
     fn apply_consumer_groups(&mut self, records: &[u8]) -> Result<(), DecodeError> {
-        for record in coordinator::GroupRecord::decode_all(records) {
+        for record in coordinator::Record::decode_all(records) {
             let record = record?;
-            if let coordinator::GroupRecord::OffsetsStaged { producer_id, number, .. } = record
+            if let coordinator::Record::OffsetsStaged { producer_id, number, .. } = record
                 && self.transactions.opened(producer_id).is_none_or(|open| open.number != number)
             {
                 continue;

@@ -8,7 +8,7 @@ use crate::metadata::{AlteredStart, Catalog, Reset, ShareSubscription};
 use crate::partition::Partition;
 use crate::queues::{QueueId, QueueStore};
 use crate::shard::log::Log;
-use crate::shard::log::retention::RetainedPartition;
+use crate::shard::log::retention::Retained;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
@@ -16,8 +16,8 @@ const NO_LIMIT: Offset = Offset(i64::MAX);
 
 /// The offset before which all share groups of a topic have finished a partition's records. It is
 /// the log start if the topic has none.
-pub(super) fn finished_until(stored: &RetainedPartition<'_>) -> Offset {
-    let RetainedPartition { topic, number, partition, catalog, stores, .. } = *stored;
+pub(super) fn finished_until(stored: &Retained<'_>) -> Offset {
+    let Retained { topic, number, partition, catalog, stores, .. } = *stored;
     let readers = catalog.share_groups().readers(topic.id);
     let starts = readers.map(|(_, own)| start_of(own, partition.key, number, &stores.queues));
     let starts = starts.map(|start| start.unwrap_or(0));
@@ -26,8 +26,8 @@ pub(super) fn finished_until(stored: &RetainedPartition<'_>) -> Offset {
 
 /// The offset from which on some share group needs a partition's records. There is no such limit in
 /// a topic without share groups.
-pub(super) fn spared_from(stored: &RetainedPartition<'_>) -> Offset {
-    let RetainedPartition { topic, number, partition, catalog, stores, .. } = *stored;
+pub(super) fn spared_from(stored: &Retained<'_>) -> Offset {
+    let Retained { topic, number, partition, catalog, stores, .. } = *stored;
     let queues = &stores.queues;
     let starts = catalog.share_groups().readers(topic.id).filter_map(|(group, own)| {
         // A queue that hasn't begun only needs the existing records if it will begin at the

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::hello::{self, ADMIN_CLIENT, FeatureLevels, Hello, Refusal};
-use crate::shard::peers::link::{Peer, RemoteShard, RequestPurpose};
+use crate::shard::peers::link::{Peer, Purpose, RemoteShard};
 use crate::shard::peers::refusal::refusal_of_admin_client;
 use crate::shard::peers::wire::Request;
 use crate::shard::peers::{NodeFacts, PeerEvent, Peers};
@@ -155,7 +155,7 @@ impl Peers {
                 let speaks = self.hello.version;
                 let request = Request::Refuse(Refusal { speaks, ..refusal });
                 if let Some(link) = self.links.get_mut(&connection) {
-                    link.ask(RequestPurpose::Nothing, |out| request.encode(out), Vec::new());
+                    link.ask(Purpose::Nothing, |out| request.encode(out), Vec::new());
                 }
                 return self.close(connection, now);
             }
@@ -183,7 +183,7 @@ impl Peers {
         self.connected(connection, hello, now);
         self.has_accepted(connection);
         let told = Request::Epoch { epoch: self.epoch };
-        self.ask(place, RequestPurpose::Nothing, &told);
+        self.ask(place, Purpose::Nothing, &told);
     }
 
     fn connected(&mut self, connection: ConnectionId, hello: &Hello, now: Time) {
@@ -205,7 +205,7 @@ impl Peers {
             NodeAddress { node: hello.node, host: at.host.clone(), port: at.port, directory }
         });
         self.plan(hello.node, now);
-        let is_probing = self.ask(place, RequestPurpose::Probe, &Request::Probe(&PROBE));
+        let is_probing = self.ask(place, Purpose::Probe, &Request::Probe(&PROBE));
         self.links.entry(connection).and_modify(|link| link.is_probing = is_probing);
         self.events.extend(self.absent.take(&hello.node).map(PeerEvent::Back));
         self.events.push(PeerEvent::Up {

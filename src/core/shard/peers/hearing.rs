@@ -10,7 +10,7 @@ use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::LogAnswer;
 use crate::shard::peers::hello::{ADMIN_CLIENT, Hello};
 use crate::shard::peers::kinds::{AnswerKind, RequestKind, Senders};
-use crate::shard::peers::link::RequestPurpose;
+use crate::shard::peers::link::Purpose;
 use crate::shard::peers::relay::ANSWERED;
 use crate::shard::peers::wire::admin_call::AdminCall;
 use crate::shard::peers::wire::gossip::Gossip;
@@ -316,27 +316,27 @@ impl Peers {
 
     /// Handles a request to the node `from` that will get no answer: reports an empty answer to the
     /// code that waits for one. Requests that their senders retry anyway are ignored.
-    pub(super) fn on_unanswered(&mut self, from: NodeId, asked: RequestPurpose) {
+    pub(super) fn on_unanswered(&mut self, from: NodeId, asked: Purpose) {
         match asked {
-            RequestPurpose::Propose { proposal } => {
+            Purpose::Propose { proposal } => {
                 self.events.push(PeerEvent::Proposed { proposal, version: None });
             }
-            RequestPurpose::Settled { group, number } => {
+            Purpose::Settled { group, number } => {
                 let answer = SettledAnswer::Nothing;
                 self.events.push(PeerEvent::Settled { from, group, number, answer });
             }
-            RequestPurpose::Quorum { request } => {
+            Purpose::Quorum { request } => {
                 self.events.push(PeerEvent::Quorum { request, told: Bytes::new() });
             }
-            RequestPurpose::Losses { number } => {
+            Purpose::Losses { number } => {
                 self.events.push(PeerEvent::Losses { number, answer: Bytes::new() });
             }
-            RequestPurpose::Schemas { number } => {
+            Purpose::Schemas { number } => {
                 let answer = Box::new(LogAnswer::Retry(format!("node {from} hasn't answered")));
                 self.events.push(PeerEvent::Schemas { number, answer });
             }
-            RequestPurpose::ByRelay { to, asked } => self.on_unanswered(to, *asked),
-            RequestPurpose::Relayed { reply, .. } => self.answer(reply, |_| {}),
+            Purpose::ByRelay { to, asked } => self.on_unanswered(to, *asked),
+            Purpose::Relayed { reply, .. } => self.answer(reply, |_| {}),
             _ => {}
         }
     }
@@ -345,82 +345,82 @@ impl Peers {
         &mut self,
         connection: ConnectionId,
         from: Option<NodeId>,
-        asked: RequestPurpose,
+        asked: Purpose,
         payload: &[u8],
         now: Time,
     ) -> Result<(), NotUnderstood> {
         match (asked, from) {
-            (RequestPurpose::Raft { group }, Some(from)) => {
+            (Purpose::Raft { group }, Some(from)) => {
                 let (term, index) = wire::received(payload)?;
                 self.events.push(PeerEvent::Received { from, group, term, index });
             }
-            (RequestPurpose::Propose { proposal }, _) => {
+            (Purpose::Propose { proposal }, _) => {
                 let version = wire::proposed(payload)?;
                 self.events.push(PeerEvent::Proposed { proposal, version });
             }
-            (RequestPurpose::Hello, _) => {
+            (Purpose::Hello, _) => {
                 let answer = hello::hello_answer(payload)?;
                 self.on_hello_answer(connection, answer, now);
             }
-            (RequestPurpose::Mark, Some(from)) => {
+            (Purpose::Mark, Some(from)) => {
                 self.events.push(PeerEvent::Marked { from, marked: wire::marked(payload)? });
             }
-            (RequestPurpose::Where { group }, Some(from)) => {
+            (Purpose::Where { group }, Some(from)) => {
                 let status = ReplicaStatus::decode(payload)?;
                 self.events.push(PeerEvent::Stands { from, group, status, unasked: false });
             }
-            (RequestPurpose::CatalogEnd { round }, Some(from)) => {
+            (Purpose::CatalogEnd { round }, Some(from)) => {
                 let status = ReplicaStatus::decode(payload)?;
                 self.events.push(PeerEvent::CatalogEnd { from, round, status });
             }
-            (RequestPurpose::Members { group }, _) => {
+            (Purpose::Members { group }, _) => {
                 if let Some(told) = wire::members(payload)? {
                     self.heard_epoch(connection, told.epoch);
                     self.events.push(PeerEvent::Members { group, told });
                 }
             }
-            (RequestPurpose::Entry { group, at }, Some(from)) => {
+            (Purpose::Entry { group, at }, Some(from)) => {
                 let bytes = (!payload.is_empty()).then(|| Bytes::copy_from_slice(payload));
                 self.events.push(PeerEvent::Entry { from, group, at, bytes });
             }
-            (RequestPurpose::Quorum { request }, _) => {
+            (Purpose::Quorum { request }, _) => {
                 let told = Bytes::copy_from_slice(payload);
                 self.events.push(PeerEvent::Quorum { request, told });
             }
-            (RequestPurpose::Losses { number }, _) => {
+            (Purpose::Losses { number }, _) => {
                 let answer = Bytes::copy_from_slice(payload);
                 self.events.push(PeerEvent::Losses { number, answer });
             }
-            (RequestPurpose::Schemas { number }, _) => {
+            (Purpose::Schemas { number }, _) => {
                 let answer = LogAnswer::decode(payload);
                 let answer = answer.unwrap_or_else(|why| LogAnswer::Retry(why.to_string()));
                 self.events.push(PeerEvent::Schemas { number, answer: Box::new(answer) });
             }
-            (RequestPurpose::Layout, _) => {
+            (Purpose::Layout, _) => {
                 let layout = wire::layout(payload)?;
                 self.events.extend(layout.map(|layout| PeerEvent::Layout(Box::new(layout))));
             }
-            (RequestPurpose::Settled { group, number }, Some(from)) => {
+            (Purpose::Settled { group, number }, Some(from)) => {
                 let answer = SettledAnswer::decode(payload)?;
                 self.events.push(PeerEvent::Settled { from, group, number, answer });
             }
-            (RequestPurpose::Held { group, at }, Some(from)) => {
+            (Purpose::Held { group, at }, Some(from)) => {
                 let place = JournalPlace { group, at, previous_crc: None };
                 let entry = repair::held(payload)?.map(Bytes::from);
                 self.events.extend(entry.map(|entry| PeerEvent::Given { from, place, entry }));
             }
-            (RequestPurpose::Probe, _) => {
+            (Purpose::Probe, _) => {
                 self.links.entry(connection).and_modify(|link| link.is_probing = false);
             }
-            (RequestPurpose::ByRelay { to, asked }, _) => match payload.strip_prefix(&[ANSWERED]) {
+            (Purpose::ByRelay { to, asked }, _) => match payload.strip_prefix(&[ANSWERED]) {
                 Some(answer) => self.take_answer(connection, Some(to), *asked, answer, now)?,
                 None => self.on_unanswered(to, *asked),
             },
-            (RequestPurpose::Relayed { reply, is_last }, _) => self.answer(reply, |out| {
+            (Purpose::Relayed { reply, is_last }, _) => self.answer(reply, |out| {
                 out.extend(is_last.then_some(ANSWERED));
                 out.extend(payload);
             }),
-            (RequestPurpose::Nothing, _) | (_, None) => {}
+            (Purpose::Nothing, _) | (_, None) => {}
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::metadata::Command;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
-use crate::shard::peers::link::{Link, RemoteShard, RequestPurpose};
+use crate::shard::peers::link::{Link, Purpose, RemoteShard};
 use crate::shard::peers::wire::admin_call::below_floor;
 use crate::shard::peers::wire::{self, Request};
 use hutong_protocol::model::ids::{ConnectionId, NodeId};
@@ -54,7 +54,7 @@ impl Peers {
             let is_new = link.told_epoch < own;
             if is_new || now.since(link.last_heard) > QUIET {
                 let told = Request::Epoch { epoch: if is_new { own } else { 0 } };
-                if self.ask(place, RequestPurpose::Nothing, &told) {
+                if self.ask(place, Purpose::Nothing, &told) {
                     self.link_to(place).told_epoch = own;
                 }
             }
@@ -62,7 +62,7 @@ impl Peers {
         // The epoch is reset so that a node is asked only once each time it announces one.
         // Otherwise a node that announces a layout but has none would be asked forever.
         if let Some((_, place)) = newest
-            && self.ask(place, RequestPurpose::Layout, &Request::Layout)
+            && self.ask(place, Purpose::Layout, &Request::Layout)
         {
             self.link_to(place).epoch = 0;
         }

@@ -27,7 +27,7 @@ const DOWN_AFTER: Duration = Duration::from_millis(1500);
 
 /// The purpose of a request to another node. It is kept until the answer comes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RequestPurpose {
+pub enum Purpose {
     Hello,
     Raft {
         group: RaftGroupId,
@@ -79,7 +79,7 @@ pub enum RequestPurpose {
     /// A request of this node, which the other side relays to the node `to`.
     ByRelay {
         to: NodeId,
-        asked: Box<RequestPurpose>,
+        asked: Box<Purpose>,
     },
     /// Another node's request that this node relays. `is_last` says whether the other side of this
     /// link is the request's destination.
@@ -135,7 +135,7 @@ pub struct Link {
     pub is_admin_client: bool,
     /// The rights of the other side, as long as it isn't known to be a node of the cluster.
     pub trust: Trust,
-    pub outstanding: Outstanding<RequestPurpose>,
+    pub outstanding: Outstanding<Purpose>,
     pub incoming: Incoming,
     /// Frames that have arrived but weren't handled yet.
     pub received: Vec<Bytes>,
@@ -189,7 +189,7 @@ impl Link {
     /// Returns false if there is no room for the request.
     pub fn ask(
         &mut self,
-        asked: RequestPurpose,
+        asked: Purpose,
         payload: impl FnOnce(&mut Vec<u8>),
         buffers: Vec<ResponseSlice>,
     ) -> bool {

@@ -42,7 +42,7 @@ use crate::shard::boundary::output::{Output, ResponseSlice};
 use crate::shard::peers::dials::Dials;
 use crate::shard::peers::greetings::Missed;
 use crate::shard::peers::hello::Hello;
-use crate::shard::peers::link::{Link, Peer, RemoteShard, RequestPurpose, Stranger};
+use crate::shard::peers::link::{Link, Peer, Purpose, RemoteShard, Stranger};
 use crate::shard::peers::refusal::Refused;
 use crate::shard::peers::relay::RelayRoutes;
 use crate::shard::peers::trust::Trust;
@@ -269,7 +269,7 @@ impl Peers {
         };
         let mut link = Link::new(Some(place), self.unsent_bytes_max, now);
         let hello = Request::Hello(self.hello.clone());
-        link.ask(RequestPurpose::Hello, |out| hello.encode(out), Vec::new());
+        link.ask(Purpose::Hello, |out| hello.encode(out), Vec::new());
         self.links.insert(connection, link);
         self.dirty.insert(connection);
     }

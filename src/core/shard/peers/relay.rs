@@ -17,7 +17,7 @@ use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
 use crate::shard::peers::kinds::{AnswerKind, RequestKind};
-use crate::shard::peers::link::RequestPurpose;
+use crate::shard::peers::link::Purpose;
 use crate::shard::peers::wire::{NotUnderstood, RelayRoute, Request};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::time::Time;
@@ -80,7 +80,7 @@ impl Peers {
         &mut self,
         to: NodeId,
         group: RaftGroupId,
-        asked: RequestPurpose,
+        asked: Purpose,
         request: impl FnOnce(&mut Vec<u8>),
         buffers: Vec<ResponseSlice>,
     ) -> bool {
@@ -89,7 +89,7 @@ impl Peers {
         let place = self.place_of(way[0], group);
         let asked = Box::new(asked);
         let wrapper = Request::Relay { route, request: &[] };
-        self.ask_with(place, RequestPurpose::ByRelay { to, asked }, &wrapper, request, buffers)
+        self.ask_with(place, Purpose::ByRelay { to, asked }, &wrapper, request, buffers)
     }
 
     /// Passes a relayed request on, or handles it if it is meant for this node.
@@ -111,7 +111,7 @@ impl Peers {
         }
         let next = route.onward.remove(0);
         let group = route.group;
-        let asked = RequestPurpose::Relayed { reply, is_last: route.onward.is_empty() };
+        let asked = Purpose::Relayed { reply, is_last: route.onward.is_empty() };
         let wrapper = Request::Relay { route, request: &[] };
         let buffers = vec![ResponseSlice::Bytes(request.clone())];
         // A request is only forwarded over a link that works. If it got stuck in a silent link, its

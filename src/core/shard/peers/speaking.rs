@@ -6,7 +6,7 @@ use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::LogRequest;
 use crate::shard::peers::Peers;
-use crate::shard::peers::link::{RemoteShard, RequestPurpose};
+use crate::shard::peers::link::{Purpose, RemoteShard};
 use crate::shard::peers::wire::Request;
 use crate::shard::peers::wire::gossip::Gossip;
 use crate::shard::peers::wire::repair::{JournalPlace, JournalQuestion};
@@ -32,7 +32,7 @@ impl Peers {
     ) -> bool {
         // `message` is left empty here. The closure appends it to the request, which saves a copy.
         let request = Request::Raft { group, at_once, message: &[] };
-        self.ask_member_with(to, group, RequestPurpose::Raft { group }, &request, message, buffers)
+        self.ask_member_with(to, group, Purpose::Raft { group }, &request, message, buffers)
     }
 
     /// Queues a Raft message that isn't urgent. Like an answer, it is held back until something
@@ -56,7 +56,7 @@ impl Peers {
         self.ask_member(
             to,
             CATALOG_GROUP,
-            RequestPurpose::Propose { proposal },
+            Purpose::Propose { proposal },
             &Request::Propose { command },
         )
     }
@@ -64,27 +64,27 @@ impl Peers {
     /// Asks a member how far its journal reaches. Returns whether the request was sent.
     pub(crate) fn ask_where(&mut self, to: NodeId, group: RaftGroupId) -> bool {
         let request = Request::Where { group };
-        self.ask_member(to, group, RequestPurpose::Where { group }, &request)
+        self.ask_member(to, group, Purpose::Where { group }, &request)
     }
 
     /// Asks a node for a journal entry. Returns whether the request was sent.
     pub(crate) fn ask_entry(&mut self, to: NodeId, place: JournalPlace) -> bool {
         let JournalPlace { group, at, .. } = place;
         let request = Request::Journal(JournalQuestion::Entry(place));
-        self.ask_member(to, group, RequestPurpose::Entry { group, at }, &request)
+        self.ask_member(to, group, Purpose::Entry { group, at }, &request)
     }
 
     /// Asks a node for its entry at a location, even if the node doesn't know it to be committed.
     pub(crate) fn ask_held(&mut self, to: NodeId, place: JournalPlace) {
         let JournalPlace { group, at, .. } = place;
         let request = Request::Journal(JournalQuestion::Held(place));
-        self.ask_member(to, group, RequestPurpose::Held { group, at }, &request);
+        self.ask_member(to, group, Purpose::Held { group, at }, &request);
     }
 
     /// Asks the leader of a group for the group's members.
     pub(crate) fn ask_members(&mut self, to: NodeId, group: RaftGroupId) -> bool {
         let request = Request::Members { group };
-        self.ask_member(to, group, RequestPurpose::Members { group }, &request)
+        self.ask_member(to, group, Purpose::Members { group }, &request)
     }
 
     /// Asks the leader of a group whether an AlterConfigs request would delete records. The answer
@@ -97,7 +97,7 @@ impl Peers {
         question: &[u8],
     ) -> bool {
         let place = self.place_of(to, group);
-        let asked = RequestPurpose::Losses { number };
+        let asked = Purpose::Losses { number };
         !self.relay_routes.leads_to(to) && self.ask(place, asked, &Request::Losses { question })
     }
 
@@ -105,7 +105,7 @@ impl Peers {
     /// with `request`. Returns whether the question was sent. It is never relayed.
     pub(crate) fn ask_quorum(&mut self, to: NodeId, group: RaftGroupId, request: u64) -> bool {
         let place = self.place_of(to, group);
-        let asked = RequestPurpose::Quorum { request };
+        let asked = Purpose::Quorum { request };
         !self.relay_routes.leads_to(to) && self.ask(place, asked, &Request::Quorum { group })
     }
 
@@ -142,7 +142,7 @@ impl Peers {
     pub(crate) fn tell_gossip(&mut self, to: NodeId, gossip: Gossip) {
         self.ask(
             self.place_of(to, CATALOG_GROUP),
-            RequestPurpose::Nothing,
+            Purpose::Nothing,
             &Request::Gossip(Box::new(gossip)),
         );
     }
@@ -150,35 +150,35 @@ impl Peers {
     /// Asks a node where its journal of group 0 ends. The answer comes with `round`.
     pub(crate) fn ask_catalog_end(&mut self, to: NodeId, round: u64) {
         let request = Request::Where { group: CATALOG_GROUP };
-        self.ask_member(to, CATALOG_GROUP, RequestPurpose::CatalogEnd { round }, &request);
+        self.ask_member(to, CATALOG_GROUP, Purpose::CatalogEnd { round }, &request);
     }
 
     fn tell_all(&mut self, request: &Request<'_>) {
         for place in self.up.keys().copied().collect::<Vec<RemoteShard>>() {
-            self.ask(place, RequestPurpose::Nothing, request);
+            self.ask(place, Purpose::Nothing, request);
         }
     }
 
     /// Tells one shard of another node that this one leads a group.
     pub(crate) fn tell_leads_to(&mut self, place: RemoteShard, group: RaftGroupId, term: Term) {
-        self.ask(place, RequestPurpose::Nothing, &Request::Leads { group, term });
+        self.ask(place, Purpose::Nothing, &Request::Leads { group, term });
     }
 
     /// Tells another member of a group that this node can't write to its disk now, because it
     /// `is_full` or too slow.
     pub(crate) fn tell_bad_disk(&mut self, to: NodeId, group: RaftGroupId, is_full: bool) {
         let request = Request::BadDisk { group, is_full };
-        self.ask_member(to, group, RequestPurpose::Nothing, &request);
+        self.ask_member(to, group, Purpose::Nothing, &request);
     }
 
     /// Sends messages about transactions to the leader of a group.
     pub(crate) fn tell_transactions(&mut self, to: NodeId, group: RaftGroupId, messages: &[u8]) {
-        self.ask_member(to, group, RequestPurpose::Nothing, &Request::Transact { group, messages });
+        self.ask_member(to, group, Purpose::Nothing, &Request::Transact { group, messages });
     }
 
     /// Sends a message about log starts to the leader of a group.
     pub(crate) fn tell_starts(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
-        self.ask_member(to, group, RequestPurpose::Nothing, &Request::Starts { group, message });
+        self.ask_member(to, group, Purpose::Nothing, &Request::Starts { group, message });
     }
 
     /// Sends a request of the schema registry to the leader of a group. The answer comes with
@@ -190,25 +190,25 @@ impl Peers {
         number: u64,
         request: &LogRequest,
     ) -> bool {
-        let asked = RequestPurpose::Schemas { number };
+        let asked = Purpose::Schemas { number };
         let head = Request::Schemas { group, request: &[] };
         self.ask_member_with(to, group, asked, &head, |out| request.encode(out), Vec::new())
     }
 
     /// Sends a message about queues to the leader of a group.
     pub(crate) fn tell_queues(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
-        self.ask_member(to, group, RequestPurpose::Nothing, &Request::Queues { group, message });
+        self.ask_member(to, group, Purpose::Nothing, &Request::Queues { group, message });
     }
 
     /// Sends a message about a move to the leader of a group.
     pub(crate) fn tell_move(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
-        self.ask_member(to, group, RequestPurpose::Nothing, &Request::Move { group, message });
+        self.ask_member(to, group, Purpose::Nothing, &Request::Move { group, message });
     }
 
     /// Asks a node to mark its data directory for a level. Returns whether the request was sent.
     pub(crate) fn ask_mark(&mut self, to: NodeId, level: FeatureLevel) -> bool {
         let place = RemoteShard { node: to, shard: ShardId(0) };
-        self.ask(place, RequestPurpose::Mark, &Request::Mark { level })
+        self.ask(place, Purpose::Mark, &Request::Mark { level })
     }
 
     /// Asks another member about a group's records in dense files. The answer comes with `number`.
@@ -221,18 +221,13 @@ impl Peers {
         question: SettledQuestion,
     ) -> bool {
         let request = Request::Settled { group, question };
-        self.ask_member(to, group, RequestPurpose::Settled { group, number }, &request)
+        self.ask_member(to, group, Purpose::Settled { group, number }, &request)
     }
 
     /// Offers a snapshot to a member. The member answers with its replica status once it is ready.
     /// Returns whether the offer was sent.
     pub(crate) fn offer_snapshot(&mut self, to: NodeId, group: RaftGroupId, offer: Offer) -> bool {
-        self.ask_member(
-            to,
-            group,
-            RequestPurpose::Where { group },
-            &Request::Offer { group, offer },
-        )
+        self.ask_member(to, group, Purpose::Where { group }, &Request::Offer { group, offer })
     }
 
     /// Sends a part of a snapshot. The member answers with its replica status once the part is on
@@ -245,14 +240,7 @@ impl Peers {
         part: ResponseSlice,
     ) -> bool {
         let request = Request::Part { group, head, bytes: &[] };
-        self.ask_member_with(
-            to,
-            group,
-            RequestPurpose::Where { group },
-            &request,
-            |_| {},
-            vec![part],
-        )
+        self.ask_member_with(to, group, Purpose::Where { group }, &request, |_| {}, vec![part])
     }
 
     /// Tells the leader of a group the state of this node's replica. Returns whether that was sent.
@@ -262,7 +250,7 @@ impl Peers {
         group: RaftGroupId,
         status: ReplicaStatus,
     ) -> bool {
-        self.ask_member(to, group, RequestPurpose::Nothing, &Request::Status { group, status })
+        self.ask_member(to, group, Purpose::Nothing, &Request::Status { group, status })
     }
 
     /// Answers a request. Each write wakes up the other side, so an answer that isn't urgent is
@@ -287,7 +275,7 @@ impl Peers {
         &mut self,
         to: NodeId,
         group: RaftGroupId,
-        asked: RequestPurpose,
+        asked: Purpose,
         request: &Request<'_>,
     ) -> bool {
         self.ask_member_with(to, group, asked, request, |_| {}, Vec::new())
@@ -298,7 +286,7 @@ impl Peers {
         &mut self,
         to: NodeId,
         group: RaftGroupId,
-        asked: RequestPurpose,
+        asked: Purpose,
         request: &Request<'_>,
         rest: impl FnOnce(&mut Vec<u8>),
         buffers: Vec<ResponseSlice>,
@@ -318,7 +306,7 @@ impl Peers {
     pub(super) fn ask(
         &mut self,
         place: RemoteShard,
-        asked: RequestPurpose,
+        asked: Purpose,
         request: &Request<'_>,
     ) -> bool {
         self.ask_with(place, asked, request, |_| {}, Vec::new())
@@ -329,7 +317,7 @@ impl Peers {
     pub(super) fn ask_with(
         &mut self,
         place: RemoteShard,
-        asked: RequestPurpose,
+        asked: Purpose,
         request: &Request<'_>,
         rest: impl FnOnce(&mut Vec<u8>),
         buffers: Vec<ResponseSlice>,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::entry_scan::{EntryScan, Scanned};
 use super::replace::check;
-use super::{FetchedEntry, Repair, RepairReadPurpose, RepairStage, Repairs, limit};
+use super::{FetchedEntry, Repair, RepairRead, RepairStage, Repairs, limit};
 use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -130,7 +130,7 @@ impl Repair<'_> {
         let last = own.log.applied();
         let is_proven = match scanned {
             Scanned::Read { position, bytes } => {
-                let reading = RepairReadPurpose::Behind { scan, at };
+                let reading = RepairRead::Behind { scan, at };
                 return self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
             }
             Scanned::Entries { .. } => true,

@@ -68,7 +68,7 @@ pub struct Repairs {
     has_others: bool,
     /// The damaged places, keyed by their group and by the end of the entry before the damaged one.
     places: BTreeMap<(RaftGroupId, Position), Damage>,
-    reads: BTreeMap<ReadId, RepairReadPurpose>,
+    reads: BTreeMap<ReadId, RepairRead>,
     next_read: u64,
     traces: BTreeMap<TraceId, Trace>,
     /// The reads for backups that are under way. One that fails shows where to look for damage.
@@ -177,7 +177,7 @@ struct FetchedEntry {
 
 /// The purpose of a read.
 #[derive(Debug)]
-enum RepairReadPurpose {
+enum RepairRead {
     Question {
         scan: EntryScan,
         reply: ReplyTo,
@@ -276,15 +276,12 @@ impl Repairs {
         own: &RaftGroup,
         from: Position,
         bytes: usize,
-        reading: RepairReadPurpose,
+        reading: RepairRead,
     ) -> Output {
         self.next_read += 1;
         let read = ReadId { purpose: ReadFor::Repair, number: self.next_read };
-        let user = if let RepairReadPurpose::Scrub(_) = reading {
-            DiskUser::Scrub
-        } else {
-            DiskUser::Repairs
-        };
+        let user =
+            if let RepairRead::Scrub(_) = reading { DiskUser::Scrub } else { DiskUser::Repairs };
         self.reads.insert(read, reading);
         let (segment, at) = own.log.journal.locate(from);
         Output::ReadJournal { group: own.log.id, read, segment, at, bytes, user }

@@ -1,7 +1,7 @@
 //! Answers questions of other nodes and tools about the journals of this shard, from its disk.
 
 use super::entry_scan::{EntryScan, Scanned};
-use super::{FoundBy, Repair, RepairReadPurpose, limit};
+use super::{FoundBy, Repair, RepairRead, limit};
 use crate::journal::buffer::Buffer;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::wire::repair::{
@@ -61,7 +61,7 @@ impl Repair<'_> {
         let sums = wanted == QuestionKind::Sums;
         let asked = self.repairs.reads.values();
         let waiting =
-            asked.filter(|reading| matches!(reading, RepairReadPurpose::Question { .. })).count();
+            asked.filter(|reading| matches!(reading, RepairRead::Question { .. })).count();
         let busy = waiting >= JOURNAL_QUESTIONS_MAX || self.peers.is_choked(reply.connection);
         if busy {
             return self.refuse_question(reply, wanted, NoSums::Busy);
@@ -129,7 +129,7 @@ impl Repair<'_> {
         let Some(own) = self.groups.get(scan.place.group) else { return };
         let journal = &own.log.journal;
         if let Scanned::Read { position, bytes } = scanned {
-            let reading = RepairReadPurpose::Question { scan, reply, wanted };
+            let reading = RepairRead::Question { scan, reply, wanted };
             return self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
         }
         if wanted != QuestionKind::Sums {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::trace::TraceId;
 use super::{
     ANSWER_TIMEOUT, Damage, FetchedEntry, FoundBy, PAUSE_MAX, PAUSE_MIN, Repair, RepairOutcome,
-    RepairReadPurpose, RepairStage, Repairs, WHOLE_PAUSE, limit,
+    RepairRead, RepairStage, Repairs, WHOLE_PAUSE, limit,
 };
 use crate::journal::buffer::Buffer;
 use crate::journal::format::{Entry, EntryHead};
@@ -364,7 +364,7 @@ impl Repair<'_> {
         let position = came.position;
         let bytes = came.bytes.len();
         damage.state = RepairStage::Comparing { came };
-        let reading = RepairReadPurpose::Compare { group, at };
+        let reading = RepairRead::Compare { group, at };
         self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
     }
 
@@ -450,15 +450,11 @@ impl Repair<'_> {
     /// Passes a finished read to the repair, trace, scrub or query that has asked for it.
     pub(crate) fn on_repair_read(&mut self, read: ReadId, buffer: Option<Buffer>, now: Now) {
         match self.repairs.reads.remove(&read) {
-            Some(RepairReadPurpose::Compare { group, at }) => {
-                self.on_compared(group, at, buffer, now)
-            }
-            Some(RepairReadPurpose::Behind { scan, at }) => self.on_behind_read(scan, at, buffer),
-            Some(RepairReadPurpose::Trace { scan, id }) => {
-                self.on_trace_read(id, scan, buffer, now.time)
-            }
-            Some(RepairReadPurpose::Scrub(scan)) => self.on_scrub_read(scan, buffer, now),
-            Some(RepairReadPurpose::Question { scan, reply, wanted }) => {
+            Some(RepairRead::Compare { group, at }) => self.on_compared(group, at, buffer, now),
+            Some(RepairRead::Behind { scan, at }) => self.on_behind_read(scan, at, buffer),
+            Some(RepairRead::Trace { scan, id }) => self.on_trace_read(id, scan, buffer, now.time),
+            Some(RepairRead::Scrub(scan)) => self.on_scrub_read(scan, buffer, now),
+            Some(RepairRead::Question { scan, reply, wanted }) => {
                 self.on_question_read(scan, buffer, reply, wanted);
             }
             None => {}

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::entry_scan::{EntryScan, Scanned};
-use super::{FoundBy, Repair, RepairReadPurpose, limit};
+use super::{FoundBy, Repair, RepairRead, limit};
 use crate::journal::buffer::Buffer;
 use crate::shard::peers::wire::repair::JournalPlace;
 use crate::shard::replication::RaftGroup;
@@ -235,7 +235,7 @@ impl Repair<'_> {
         match scanned {
             Scanned::Read { position, bytes } => {
                 self.repairs.scrub.next = Time::NEVER;
-                let read = self.repairs.read(own, position, bytes, RepairReadPurpose::Scrub(scan));
+                let read = self.repairs.read(own, position, bytes, RepairRead::Scrub(scan));
                 self.outputs.push_back(read);
             }
             Scanned::Entries { buffer, heads, end } => {

@@ -18,8 +18,8 @@ use bytes::Bytes;
 use super::entry_scan::{EntryScan, Scanned};
 use super::replace::check;
 use super::{
-    ANSWER_TIMEOUT, FetchedEntry, FoundBy, PAUSE_MIN, Repair, RepairOutcome, RepairReadPurpose,
-    Repairs, limit,
+    ANSWER_TIMEOUT, FetchedEntry, FoundBy, PAUSE_MIN, Repair, RepairOutcome, RepairRead, Repairs,
+    limit,
 };
 use crate::journal::buffer::Buffer;
 use crate::journal::format::EntryHead;
@@ -227,7 +227,7 @@ impl Repair<'_> {
             Scanned::End => self.end_trace(id, false, now),
             Scanned::Read { position, bytes } => {
                 trace.stage = TraceStage::Reading;
-                let reading = RepairReadPurpose::Trace { scan, id };
+                let reading = RepairRead::Trace { scan, id };
                 self.outputs.push_back(self.repairs.read(own, position, bytes, reading));
             }
             Scanned::Entries { buffer, heads, .. } => match trace.follow(own, &heads, &buffer) {

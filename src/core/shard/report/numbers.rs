@@ -5,7 +5,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 
 use crate::shard::Shard;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::counters::{AccessMetrics, ApiTraffic, DiskReader, FetchMetrics, Stages};
 use crate::shard::log::settled::SettledMetrics;
 use crate::shard::peers::PeerMetrics;
@@ -207,7 +207,7 @@ impl Shard {
                 .map_or(0, |plane| plane.balancer.partition_count),
             others: others.map(|node| (node, self.peers.is_up(node))).collect(),
             racks: racks.map(|(rack, groups)| (rack.to_owned(), groups.len())).collect(),
-            serving: self.state == Lifecycle::Serving,
+            serving: self.state == State::Serving,
             is_out_of_date: self.is_out_of_date(),
             proof_wait: self.storage.read_barrier.waited(self.clients.connections.now()),
             connections: self.clients.connections.count(),

@@ -1,7 +1,7 @@
 //! Whether a shard is ready, for `/ready`.
 
 use crate::shard::Shard;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::replication::RaftGroup;
 pub use crate::shard::replication::counting::Uncounted;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, shard_of_group};
@@ -59,7 +59,7 @@ impl Shard {
             }
         }
         Readiness {
-            serving: self.state == Lifecycle::Serving,
+            serving: self.state == State::Serving,
             groups_full: self
                 .groups
                 .iter()

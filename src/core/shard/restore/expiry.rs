@@ -10,7 +10,7 @@ use crate::packs::PackList;
 use crate::partition::index::Retention;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::packed::Packed;
-use crate::shard::log::retention::RetainedPartition;
+use crate::shard::log::retention::Retained;
 use crate::shard::log::settled::Settled;
 
 /// The topics and consumer groups of a backup that have passed their retention.
@@ -40,15 +40,8 @@ impl Expired {
             let settled = &settled;
             let stores = &group.stores;
             let packed_end = settled.packed.end(partition.key);
-            let stored = RetainedPartition {
-                catalog,
-                topic,
-                number,
-                partition,
-                settled,
-                stores,
-                packed_end,
-            };
+            let stored =
+                Retained { catalog, topic, number, partition, settled, stores, packed_end };
             // Records that all queues have finished don't count as a loss. And
             // `hutong.retention.hold` is ignored, since it only delays a loss.
             let rules = RetentionRules::new(topic, &topic.config, false);

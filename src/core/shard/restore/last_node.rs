@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::coordinator::{CommittedOffset, GroupRecord, GroupStore};
+use crate::coordinator::{CommittedOffset, Record, Store};
 use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::metadata::placement::coordinator_of;
@@ -485,30 +485,24 @@ fn hold_offsets(settled: &mut BTreeMap<RaftGroupId, Checkpoint>, catalog: &Catal
 }
 
 /// The records that change each offset past the end of its partition to that end.
-fn offsets_past(
-    store: &GroupStore,
-    end_of: impl Fn(FirstKey) -> Option<Offset>,
-) -> Vec<GroupRecord> {
+fn offsets_past(store: &Store, end_of: impl Fn(FirstKey) -> Option<Offset>) -> Vec<Record> {
     let past = store.groups().map(|(id, group)| {
         let offsets = group.offsets.iter().filter_map(|(key, committed)| {
             let end = end_of(*key).filter(|end| committed.offset > end.0)?;
             let held = CommittedOffset { offset: end.0, leader_epoch: -1, ..committed.clone() };
             Some((*key, held))
         });
-        GroupRecord::OffsetsCommitted { group: id.to_string(), offsets: offsets.collect() }
+        Record::OffsetsCommitted { group: id.to_string(), offsets: offsets.collect() }
     });
-    let is_needed = |record: &GroupRecord| match record {
-        GroupRecord::OffsetsCommitted { offsets, .. } => !offsets.is_empty(),
+    let is_needed = |record: &Record| match record {
+        Record::OffsetsCommitted { offsets, .. } => !offsets.is_empty(),
         _ => false,
     };
     past.filter(is_needed).collect()
 }
 
 /// The records that stage the offsets of open transactions, none past the end of its partition.
-fn staged_within(
-    store: &GroupStore,
-    end_of: impl Fn(FirstKey) -> Option<Offset>,
-) -> Vec<GroupRecord> {
+fn staged_within(store: &Store, end_of: impl Fn(FirstKey) -> Option<Offset>) -> Vec<Record> {
     let mut records = Vec::new();
     for (id, group) in store.groups() {
         for (key, staged) in &group.staged {
@@ -518,7 +512,7 @@ fn staged_within(
                     offset.leader_epoch = -1;
                 }
                 let offsets = vec![(*key, offset)];
-                GroupRecord::OffsetsStaged { group: id.to_owned(), producer_id, number: 0, offsets }
+                Record::OffsetsStaged { group: id.to_owned(), producer_id, number: 0, offsets }
             }));
         }
     }
@@ -574,11 +568,11 @@ mod tests {
 
     #[test]
     fn offsets_behind_the_ends_of_partitions_are_brought_back_to_them() {
-        let mut store = GroupStore::default();
+        let mut store = Store::default();
         let offsets = (0..4).map(|key| (FirstKey(key), committed(10))).collect();
-        store.apply(GroupRecord::OffsetsCommitted { group: "ahead".into(), offsets });
+        store.apply(Record::OffsetsCommitted { group: "ahead".into(), offsets });
         let offsets = vec![(FirstKey(1), committed(4))];
-        store.apply(GroupRecord::OffsetsCommitted { group: "behind".into(), offsets });
+        store.apply(Record::OffsetsCommitted { group: "behind".into(), offsets });
         let end_of = |key: FirstKey| [Some(Offset(10)), Some(Offset(7)), None][key.0 as usize % 3];
         let past = offsets_past(&store, end_of);
         assert_eq!(past.len(), 1, "who is not ahead stays");
@@ -594,10 +588,10 @@ mod tests {
     #[test]
     fn a_staged_offset_past_the_end_commits_as_the_end() {
         let key = FirstKey(1);
-        let mut store = GroupStore::default();
+        let mut store = Store::default();
         let group = "g".to_owned();
         let offsets = vec![(key, committed(9))];
-        store.apply(GroupRecord::OffsetsStaged { group, producer_id: 7, number: 1, offsets });
+        store.apply(Record::OffsetsStaged { group, producer_id: 7, number: 1, offsets });
         staged_within(&store, |_| Some(Offset(4)))
             .into_iter()
             .for_each(|record| store.apply(record));

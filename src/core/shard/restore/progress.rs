@@ -59,10 +59,10 @@ impl KeptProgress {
                 kept.extend(records)
             }
             StateKind::ConsumerGroups => {
-                for record in coordinator::GroupRecord::decode_all(records) {
+                for record in coordinator::Record::decode_all(records) {
                     match record? {
-                        coordinator::GroupRecord::OffsetsCommitted { .. } => {}
-                        coordinator::GroupRecord::OffsetsStaged { .. }
+                        coordinator::Record::OffsetsCommitted { .. } => {}
+                        coordinator::Record::OffsetsStaged { .. }
                             if !self.has_whole_transactions => {}
                         other => other.encode(&mut kept),
                     }

@@ -4,7 +4,7 @@
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::log::retention;
 use crate::shard::log::retention::Maintenance;
 use crate::shard::replication::groups::GroupIndex;
@@ -112,7 +112,7 @@ impl StorageWork<'_> {
     /// Begins a group's checkpoint if one is due, and writes it once the journal is flushed.
     #[inline]
     pub(crate) fn take_checkpoint(&mut self, index: GroupIndex) {
-        let stopping = self.state == Lifecycle::Stopping;
+        let stopping = self.state == State::Stopping;
 
         let is_unmarked = self.cluster.control.is_unmarked(self.config);
         let group = self.groups.at_quietly(index);

@@ -4,7 +4,7 @@
 
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::storage::work::StorageWork;
 use hutong_protocol::model::ids::CATALOG_SHARD;
 use hutong_protocol::model::time::{Now, Time};
@@ -46,7 +46,7 @@ impl StorageWork<'_> {
         if let Some(agreed) = agreed.filter(|_| !self.storage.read_barrier.is_alone()) {
             self.read_clock(agreed);
         }
-        if self.state != Lifecycle::Serving {
+        if self.state != State::Serving {
             return;
         }
         if std::mem::take(&mut self.storage.maintenance.needs_proof) {

@@ -1,10 +1,10 @@
 //! Runs each group's scheduler of jobs on dense files, with the parts of the shard that it needs.
 
 use crate::shard::boundary::request_ids::ReplyTo;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::peers::wire::settled::{SettledAnswer, SettledQuestion};
 use crate::shard::replication::groups::GroupIndex;
-use crate::shard::storage::settle::{Allowed, Scheduler, SettleContext};
+use crate::shard::storage::settle::{Allowed, Context, Scheduler};
 use crate::shard::storage::work::StorageWork;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::time::Now;
@@ -25,13 +25,13 @@ impl StorageWork<'_> {
         &mut self,
         group: RaftGroupId,
         now: Now,
-        work: impl FnOnce(&mut Scheduler, &mut SettleContext<'_>) -> T,
+        work: impl FnOnce(&mut Scheduler, &mut Context<'_>) -> T,
     ) -> Option<T> {
         let proof =
             self.storage.read_barrier.proof(now).filter(|proof| proof.wallclock().is_some());
         let mut others = self.storage.settling.iter().filter(|(id, _)| **id != group);
         let may_repack = !others.any(|(_, other)| other.tiering.is_repacking());
-        let mut context = SettleContext {
+        let mut context = Context {
             now,
             allowed: self.allowed_on_files(proof.is_some()),
             proof,
@@ -54,7 +54,7 @@ impl StorageWork<'_> {
     }
 
     fn allowed_on_files(&self, has_proof: bool) -> Allowed {
-        if self.state != Lifecycle::Serving {
+        if self.state != State::Serving {
             Allowed::Installing
         } else if has_proof {
             Allowed::Compaction

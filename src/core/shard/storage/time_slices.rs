@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::storage::settle::Scheduler;
 use crate::shard::storage::work::StorageWork;
 use hutong_protocol::model::ids::RaftGroupId;
@@ -58,7 +58,7 @@ impl StorageWork<'_> {
             let group = log.id;
             self.settle(group, now, Scheduler::step);
         }
-        if self.state == Lifecycle::Serving {
+        if self.state == State::Serving {
             self.step_retention(now);
         }
     }

@@ -18,7 +18,7 @@ use crate::metadata::{EXPIRIES_PER_COMMAND_MAX, Expiry, PurgeCause, Purged, Tras
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::storage::work::StorageWork;
 use hutong_protocol::limits::TRASH_DISK_PERCENT;
 use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, ShardId};
@@ -171,7 +171,7 @@ impl StorageWork<'_> {
 
     fn purge_early(&mut self, until: Option<u64>, now: Now) -> Option<TrashChange> {
         if let Some(until) = until
-            && self.state == Lifecycle::Serving
+            && self.state == State::Serving
             && self.storage.read_barrier.proof(now).is_some()
         {
             self.storage.early_purges.until = until;
@@ -188,7 +188,7 @@ impl StorageWork<'_> {
             self.storage.maintenance.hurry(now.time);
         }
         // A starting node replays old commands, whose purges must not be logged again.
-        if self.config.shard == CATALOG_SHARD && self.state != Lifecycle::Starting {
+        if self.config.shard == CATALOG_SHARD && self.state != State::Starting {
             self.outputs.push_back(line_about(purged));
         }
     }

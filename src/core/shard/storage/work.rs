@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::Cluster;
 use crate::shard::peers::Peers;
 use crate::shard::replication::groups::RaftGroups;
@@ -13,7 +13,7 @@ use crate::shard::storage::Storage;
 /// The parts of the shard that the work on its disks needs.
 pub(crate) struct StorageWork<'a> {
     pub config: &'a ShardConfig,
-    pub state: Lifecycle,
+    pub state: State,
     pub storage: &'a mut Storage,
     pub cluster: &'a Cluster,
     pub groups: &'a mut RaftGroups,

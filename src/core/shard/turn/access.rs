@@ -3,7 +3,7 @@
 
 use crate::metadata::Command;
 use crate::shard::Shard;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::clients::access::Client;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
@@ -65,7 +65,7 @@ impl Shard {
             && !self.clients.sessions.has_denials()
             && !self.cluster.control.changes.has_done();
         self.clients.access.deadline = self.clients.next_access_deadline();
-        let is_due = |at: Time| at <= now.time || self.state == Lifecycle::Stopping;
+        let is_due = |at: Time| at <= now.time || self.state == State::Stopping;
         if !is_idle || self.clients.access.deadline.is_some_and(is_due) {
             self.do_access_work(now);
         }

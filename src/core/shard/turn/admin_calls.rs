@@ -7,7 +7,7 @@ use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 use crate::shard::peers::wire::admin_call;
-use crate::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
+use crate::shard::peers::wire::admin_call::{AdminCall, Change};
 use crate::shard::peers::wire::loads::LoadsTold;
 use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 use hutong_protocol::model::release::PEER_PROTOCOL_OLDEST;
@@ -81,7 +81,7 @@ impl Shard {
                            missing";
                 Some(Err(RefusalCode::NoMajority.because(why)))
             }
-            AdminCall::Change(LayoutChange::Add { .. })
+            AdminCall::Change(Change::Add { .. })
                 if self.cluster.control.catalog.access().authorizer
                     && self.config.access.peers != PeerSecurity::Required =>
             {
@@ -89,7 +89,7 @@ impl Shard {
                            --peer-certificate, --peer-key and --peer-ca first";
                 Some(Err(RefusalCode::Other.because(why)))
             }
-            AdminCall::Change(LayoutChange::Add { .. }) if !self.config.is_cluster_named => {
+            AdminCall::Change(Change::Add { .. }) if !self.config.is_cluster_named => {
                 Some(Err(RefusalCode::Other.because(format!(
                     "node {} would found another cluster if it lost its disk: start it with \
                      --cluster-id {}, --join and --peers first",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::metadata::Command;
 use crate::shard::Shard;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::log::entry::LogEvent;
 use crate::shard::log::states::StateKind;
@@ -92,7 +92,7 @@ impl Shard {
         // Checkpoints are taken last, because a checkpoint's catalog must include all commands up
         // to its position.
         for index in self.groups.indexes() {
-            if !self.groups.at(index).is_idle() || self.state != Lifecycle::Serving {
+            if !self.groups.at(index).is_idle() || self.state != State::Serving {
                 self.storage_work().take_checkpoint(index);
             }
         }

@@ -7,7 +7,7 @@ use crate::shard::api::shares;
 use crate::shard::api::transactions::{Attempt, Parked};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use hutong_protocol::kafka::produce::PRODUCE_KEY;
 use hutong_protocol::model::time::{Now, Time};
 
@@ -23,7 +23,7 @@ impl Shard {
             let tell = |to| Output::SendShard { to, message: ShardMessage::HasTransactions };
             self.outputs.extend(self.cluster.view.other_shards().map(tell));
         }
-        let is_serving = self.state == Lifecycle::Serving;
+        let is_serving = self.state == State::Serving;
         self.transacting(now).advance(is_serving);
         let resumable = std::mem::take(&mut self.apis.transactions.resumable);
         let resumes = !resumable.is_empty();
@@ -32,7 +32,7 @@ impl Shard {
     }
 
     fn resume(&mut self, Parked { request_context, frame, refusals }: Parked, now: Now) {
-        if self.state != Lifecycle::Serving
+        if self.state != State::Serving
             || !self.clients.connections.is_open(request_context.connection())
         {
             return;
@@ -70,11 +70,11 @@ impl Shard {
     #[inline(never)]
     pub(super) fn poll_shares(&mut self, now: Now) -> bool {
         match self.state {
-            Lifecycle::Serving => {}
-            Lifecycle::Stopping => self.sharing(now).end_all_gathering(),
-            Lifecycle::Starting | Lifecycle::Stopped => return false,
+            State::Serving => {}
+            State::Stopping => self.sharing(now).end_all_gathering(),
+            State::Starting | State::Stopped => return false,
         }
-        let has_more = self.state == Lifecycle::Serving && self.sharing(now).advance();
+        let has_more = self.state == State::Serving && self.sharing(now).advance();
         let proposals = std::mem::take(&mut self.apis.shares.proposals);
         let proposes = self.propose_all(proposals);
 
@@ -84,16 +84,16 @@ impl Shard {
     /// Passes the records about queues to the journals. Returns whether there were any.
     pub(super) fn append_queues(&mut self, now: Now) -> bool {
         match self.state {
-            Lifecycle::Serving => shares::append(&mut self.groups, now.time),
-            Lifecycle::Stopping => shares::append(&mut self.groups, Time::NEVER),
-            Lifecycle::Starting | Lifecycle::Stopped => false,
+            State::Serving => shares::append(&mut self.groups, now.time),
+            State::Stopping => shares::append(&mut self.groups, Time::NEVER),
+            State::Starting | State::Stopped => false,
         }
     }
 
     /// Advances the moves of partitions. Returns whether work is left for the next turn.
     #[inline(never)]
     pub(super) fn poll_moves(&mut self, now: Now) -> bool {
-        if self.state != Lifecycle::Serving {
+        if self.state != State::Serving {
             self.apis.moves.drop_messages();
             return false;
         }

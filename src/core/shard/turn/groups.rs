@@ -6,7 +6,7 @@ use crate::replica::LostEntries;
 use crate::shard::Shard;
 use crate::shard::boundary::message::{Leader, ShardMessage};
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::log::append;
 use crate::shard::log::erasures::Trust;
 use crate::shard::replication::follow::{GroupWork, Truncated};
@@ -157,7 +157,7 @@ impl Shard {
     #[inline(always)]
     pub(super) fn follow_erasures(&mut self, index: GroupIndex) {
         let group = self.groups.at_quietly(index);
-        if self.state != Lifecycle::Starting {
+        if self.state != State::Starting {
             group.log.settled.erasures.trust = Trust::Current;
         }
         group.log.follow_erasures(&self.cluster.control.catalog, &mut self.outputs);

@@ -7,7 +7,7 @@ use crate::shard::Shard;
 use crate::shard::boundary::input::{Input, IoFailure};
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::peers::wire::repair::JournalPlace;
 use crate::shard::replication::RaftGroup;
 use crate::shard::storage::settle::on_rotten;
@@ -100,8 +100,8 @@ impl Shard {
                 self.storage.cache.check_now();
             }
             Input::Shutdown => {
-                if self.state != Lifecycle::Stopped {
-                    self.state = Lifecycle::Stopping;
+                if self.state != State::Stopped {
+                    self.state = State::Stopping;
                     self.cluster.hurry_gossip();
                 }
             }

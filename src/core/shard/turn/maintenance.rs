@@ -6,7 +6,7 @@ use crate::replicated::Store;
 use crate::shard::Shard;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::control::confirmations::Confirmed;
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::replication::RaftGroup;
@@ -35,8 +35,7 @@ impl Shard {
         let is_led = self.groups.is_empty() || self.groups.iter().any(is_led);
         self.serving.note_leaders(is_led, now.time);
         self.coordination(now).expire();
-        if self.state == Lifecycle::Serving && self.apis.consumer_groups.is_retention_due(now.time)
-        {
+        if self.state == State::Serving && self.apis.consumer_groups.is_retention_due(now.time) {
             self.apis.consumer_groups.begin_retention(now.time);
             match self.storage.read_barrier.is_alone() {
                 true => self.step_offset_retention(now),
@@ -84,7 +83,7 @@ impl Shard {
         }
         // `is_due` comes first, because it moves the time of the next check. Otherwise the check
         // would stay due in every turn.
-        if !self.storage.maintenance.is_due(now.time) || self.state != Lifecycle::Serving {
+        if !self.storage.maintenance.is_due(now.time) || self.state != State::Serving {
             return;
         }
         if self.storage.read_barrier.is_alone() {
@@ -163,7 +162,7 @@ impl Shard {
     /// can begin.
     pub(super) fn on_confirmed(&mut self, agreed: Option<Now>, now: Now) {
         self.storage_work().on_confirmed(agreed, now);
-        if self.state == Lifecycle::Serving {
+        if self.state == State::Serving {
             self.step_offset_retention(now);
             self.storage_work().resume_settling();
         }
@@ -172,7 +171,7 @@ impl Shard {
     /// Searches for damaged entries, continues the repairs, and wakes the fetches that wait for
     /// them.
     pub(crate) fn drive_repairs(&mut self, now: Now) {
-        let serves = self.state == Lifecycle::Serving;
+        let serves = self.state == State::Serving;
         self.repair().scrub(serves, now);
         if !self.storage.repairs.is_due(now.time) {
             return;

@@ -40,7 +40,7 @@
 use crate::shard::Shard;
 use crate::shard::api::consumer_groups;
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use hutong_protocol::model::time::Now;
 
 mod access;
@@ -102,7 +102,7 @@ impl Shard {
         // Run the next time slice of maintenance that is too long for one turn.
         if self.storage.time_slices.deadline().is_some_and(|due| due <= now.time) {
             self.storage_work().run_time_slices(now);
-            if self.state == Lifecycle::Serving {
+            if self.state == State::Serving {
                 self.step_offset_retention(now);
             }
         }
@@ -148,7 +148,7 @@ impl Shard {
             self.sharing(now).keep_workers_connected();
         }
         self.clients.connections.begin_turn(now.time);
-        if self.state != Lifecycle::Starting {
+        if self.state != State::Starting {
             self.coordination(now).follow_leadership();
             if self.apis.shares.is_used || !self.cluster.control.catalog.share_groups().is_empty() {
                 self.sharing(now).follow_leadership();

@@ -9,7 +9,7 @@ use crate::shard::Shard;
 use crate::shard::api::produce::Taken;
 use crate::shard::api::transactions::Attempt;
 use crate::shard::boundary::request_ids::{RequestContext, RequestId};
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::clients::connections::Connections;
 use crate::shard::peers::wire;
 use hutong_protocol::kafka::api::{
@@ -55,14 +55,14 @@ impl Shard {
     }
 
     fn take_requests_of(&mut self, connection: ConnectionId, now: Now) {
-        if self.state == Lifecycle::Starting {
+        if self.state == State::Starting {
             // In a cluster, the port opens before this shard can serve clients, because other nodes
             // use it, too.
             return self.take_early(connection, now);
         }
         self.clients.sessions.enter(connection, &self.cluster.control.catalog, now.time);
         let mut room = PENDING_RESPONSES_MAX.saturating_sub(self.apis.produce.backlog.requests);
-        let mut going_on = !matches!(self.state, Lifecycle::Stopping | Lifecycle::Stopped);
+        let mut going_on = !matches!(self.state, State::Stopping | State::Stopped);
         while going_on && let Some(mut read) = self.clients.connections.take_read(connection) {
             loop {
                 if room == 0 || self.apis.produce.backlog.is_full(self.config.memory.request_queue)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::shard::Shard;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::cluster::first_settings::OptionsComparison;
 use crate::shard::replication::RaftGroup;
@@ -68,10 +68,10 @@ impl Shard {
     /// Begins to serve clients when everything is ready, and stops when everything is finished.
     pub(crate) fn change_state(&mut self, now: Now) {
         match self.state {
-            Lifecycle::Starting => self.start(now),
-            Lifecycle::Stopping => self.stop(),
-            Lifecycle::Serving => self.offer_options(now),
-            Lifecycle::Stopped => {}
+            State::Starting => self.start(now),
+            State::Stopping => self.stop(),
+            State::Serving => self.offer_options(now),
+            State::Stopped => {}
         }
         // Clients that have waited too long are sent away only after the start was tried, so that
         // those which can be served from now on stay.
@@ -127,7 +127,7 @@ impl Shard {
                 && !self.cluster.options.is_pending;
         // The wait is limited, so that a group without a majority doesn't block the other groups.
         if all_current || now.time >= until {
-            self.state = Lifecycle::Serving;
+            self.state = State::Serving;
             self.storage_work().want_proof(now.time);
             for EarlyClient { connection, .. } in std::mem::take(&mut self.serving.early_clients) {
                 self.clients.connections.run(connection);
@@ -155,7 +155,7 @@ impl Shard {
             at_rest && group.log.queue.is_empty() && !group.log.checkpoint.is_writing()
         });
         if done {
-            self.state = Lifecycle::Stopped;
+            self.state = State::Stopped;
             self.outputs.push_back(Output::Stopped);
         }
     }

@@ -2,7 +2,7 @@
 //! on them. A deadline that is missing here is only noticed when an event causes a turn.
 
 use crate::shard::Shard;
-use crate::shard::boundary::state::Lifecycle;
+use crate::shard::boundary::state::State;
 use crate::shard::log::Log;
 use hutong_protocol::model::time::Time;
 
@@ -43,18 +43,17 @@ impl Shard {
             self.apis.producer_ids.next_deadline(),
             self.apis.consumer_groups.next_deadline(&self.groups),
             match self.apis.transactions.is_used {
-                true => self
-                    .apis
-                    .transactions
-                    .next_deadline(&self.groups, self.state == Lifecycle::Serving),
+                true => {
+                    self.apis.transactions.next_deadline(&self.groups, self.state == State::Serving)
+                }
                 false => None,
             },
-            match self.apis.shares.is_used && self.state == Lifecycle::Serving {
+            match self.apis.shares.is_used && self.state == State::Serving {
                 true => Some(self.apis.shares.next_deadline(&self.groups)),
                 false => None,
             },
             // Moves
-            match self.apis.moves.is_used && self.state == Lifecycle::Serving {
+            match self.apis.moves.is_used && self.state == State::Serving {
                 true => Some(self.apis.moves.next_deadline()),
                 false => None,
             },
@@ -65,7 +64,7 @@ impl Shard {
             self.storage.cache.due,
             // The cluster
             match self.cluster.view.has_others() {
-                true => (self.state != Lifecycle::Stopped).then(|| {
+                true => (self.state != State::Stopped).then(|| {
                     self.peers.next_deadline().into_iter().fold(self.groups.next_tick, Time::min)
                 }),
                 false if self.cluster.traffic.is_on() => {
@@ -76,12 +75,8 @@ impl Shard {
             self.cluster.hosted_groups.next_deadline(),
             self.cluster.level.next_deadline(),
             // The start
-            if self.state == Lifecycle::Starting { self.serving.ready_by } else { None },
-            if self.state == Lifecycle::Starting {
-                self.cluster.floor.next_deadline()
-            } else {
-                None
-            },
+            if self.state == State::Starting { self.serving.ready_by } else { None },
+            if self.state == State::Starting { self.cluster.floor.next_deadline() } else { None },
             self.serving.next_deadline(),
         ]
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Api, BlockingWork, Host, Problem};
 use hutong_protocol::security::acl::Operation;
 use hutong_schema::registry::subject::topic_of;
-use hutong_schema::registry::{Code, Registry, StoredSchema, Version};
+use hutong_schema::registry::{Code, Registry, Stored, Version};
 
 /// How many subjects of an id are tried before all of them are collected on a job's thread.
 const FIRST_SUBJECTS_MAX: usize = 16;
@@ -43,7 +43,7 @@ impl<H: Host> Api<'_, H> {
     pub(super) async fn may_read(
         &self,
         registry: &Arc<Registry>,
-        stored: &Arc<StoredSchema>,
+        stored: &Arc<Stored>,
         hint: &str,
     ) -> Result<bool, Problem> {
         if self.rights.are_unlimited(self.host).await? {

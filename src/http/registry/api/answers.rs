@@ -4,8 +4,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use hutong_node::http::{self, Response};
-use hutong_node::registry::SchemaLogFailure;
-use hutong_schema::registry::{Code, RegistryRefusal};
+use hutong_node::registry::Failure;
+use hutong_schema::registry::{Code, Refusal};
 
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
@@ -27,25 +27,25 @@ impl Problem {
     }
 }
 
-impl From<RegistryRefusal> for Problem {
-    fn from(RegistryRefusal { code, why }: RegistryRefusal) -> Problem {
+impl From<Refusal> for Problem {
+    fn from(Refusal { code, why }: Refusal) -> Problem {
         let code = code as u32;
         Problem { status: (if code < 1000 { code } else { code / 100 }) as u16, code, why }
     }
 }
 
-impl From<http::HttpRefusal> for Problem {
-    fn from(refusal: http::HttpRefusal) -> Problem {
+impl From<http::Refusal> for Problem {
+    fn from(refusal: http::Refusal) -> Problem {
         Problem::new(refusal.status, refusal.why)
     }
 }
 
-impl From<SchemaLogFailure> for Problem {
-    fn from(failure: SchemaLogFailure) -> Problem {
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Problem {
         let code = match failure {
-            SchemaLogFailure::Unavailable(_) => Code::Timeout,
-            SchemaLogFailure::NoSpace(_) => Code::Store,
-            SchemaLogFailure::Refused(_) => Code::NotPermitted,
+            Failure::Unavailable(_) => Code::Timeout,
+            Failure::NoSpace(_) => Code::Store,
+            Failure::Refused(_) => Code::NotPermitted,
         };
         code.because(failure.to_string()).into()
     }

@@ -9,10 +9,10 @@ use super::answers::{ApiAnswer, Problem, ok, text};
 use super::routes::{Action, RoutedRequest, Shape};
 use super::{Api, BlockingWork, Host};
 use hutong_schema::Format;
-use hutong_schema::registry::{Code, Described, Registry, StoredSchema, Version};
+use hutong_schema::registry::{Code, Described, Registry, Stored, Version};
 
 /// A schema that the caller may read, and the registry that has it.
-type ReadableSchema = (Arc<Registry>, Arc<StoredSchema>);
+type ReadableSchema = (Arc<Registry>, Arc<Stored>);
 
 impl<H: Host> Api<'_, H> {
     pub(super) async fn schema(&self, asked: &RoutedRequest, shape: Shape) -> ApiAnswer {
@@ -65,7 +65,7 @@ impl<H: Host> Api<'_, H> {
     pub(super) async fn show(
         &self,
         registry: &Arc<Registry>,
-        stored: &Arc<StoredSchema>,
+        stored: &Arc<Stored>,
         version: Option<&Version>,
         asked: &RoutedRequest,
         shape: Shape,
@@ -125,7 +125,7 @@ impl<H: Host> Api<'_, H> {
     }
 }
 
-fn serialize(registry: &Registry, stored: &StoredSchema) -> Result<Option<String>, Problem> {
+fn serialize(registry: &Registry, stored: &Stored) -> Result<Option<String>, Problem> {
     let schema = registry.parsed(stored).map_err(|invalid| {
         Code::InvalidSchema.because(format!(
             "The stored schema {} can't be parsed, so ask for it without a format: {}",

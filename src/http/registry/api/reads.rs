@@ -15,9 +15,7 @@ use hutong_client::cluster::metadata_request;
 use hutong_protocol::security::acl::Operation::Describe;
 use hutong_schema::Format;
 use hutong_schema::registry::subject::{self, topic_of};
-use hutong_schema::registry::{
-    Code, Deleted, Registry, RegistryRefusal, RegistryState, Version, Which,
-};
+use hutong_schema::registry::{Code, Deleted, Refusal, Registry, State, Version, Which};
 
 impl<H: Host> Api<'_, H> {
     /// Answers a GET.
@@ -77,7 +75,7 @@ impl<H: Host> Api<'_, H> {
         &self,
         registry: &Arc<Registry>,
         subject: &str,
-        found: Result<Version, RegistryRefusal>,
+        found: Result<Version, Refusal>,
     ) -> Result<Version, Problem> {
         let version = Vec::from_iter(found.as_ref().ok().cloned());
         match self.may(Describe, subject).await? || self.may_reach(registry, |_| version).await? {
@@ -149,7 +147,7 @@ impl<H: Host> Api<'_, H> {
 }
 
 /// The version in a request's path, or else the latest one with the metadata in its query.
-fn named_version(state: &RegistryState, asked: &RoutedRequest) -> Result<Version, RegistryRefusal> {
+fn named_version(state: &State, asked: &RoutedRequest) -> Result<Version, Refusal> {
     let subject = &asked.subject;
     let deleted = asked.deleted();
     if let Some(which) = asked.version {
@@ -165,7 +163,7 @@ fn named_version(state: &RegistryState, asked: &RoutedRequest) -> Result<Version
 }
 
 /// The versions that a list is about. A list of names gets one for each subject.
-fn listed(state: &RegistryState, asked: &RoutedRequest) -> Vec<Version> {
+fn listed(state: &State, asked: &RoutedRequest) -> Vec<Version> {
     let prefix = asked.prefix();
     let deleted = asked.deleted();
     let is_taken = |version: &&Version| deleted.takes(version.is_deleted);

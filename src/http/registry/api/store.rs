@@ -8,7 +8,7 @@ use super::answers::Problem;
 use crate::registry::audit::Author;
 use crate::registry::limits::REGISTRY_WRITE_TIMEOUT;
 use hutong_node::registry::{Appended, Schemas};
-use hutong_schema::registry::{Code, Lineage, Registry, RegistryChange, RegistryRefusal};
+use hutong_schema::registry::{Code, Lineage, Refusal, Registry, RegistryChange};
 
 /// Held while a change is appended. The changes of one node would only overtake each other.
 static TURN: Mutex<()> = Mutex::new(());
@@ -18,7 +18,7 @@ static TURN: Mutex<()> = Mutex::new(());
 pub fn commit<T>(
     schemas: &Schemas,
     author: &Author,
-    mut decide: impl FnMut(&Registry, &Lineage) -> Result<RegistryChange<T>, RegistryRefusal>,
+    mut decide: impl FnMut(&Registry, &Lineage) -> Result<RegistryChange<T>, Refusal>,
     describe: impl FnOnce(&T) -> String,
 ) -> Result<T, Problem> {
     // The first decision does the slow work, and needs no turn. If it finds nothing to write, it

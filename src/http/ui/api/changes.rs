@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::schemas::encode;
 use super::{Form, Handler, Problem, Result, Visitor, table, trash, unknown};
-use hutong_client::cluster::{Cluster, PartitionName, topic};
+use hutong_client::cluster::{Cluster, Key, topic};
 use hutong_client::group::consumer_group;
 use hutong_client::group::coordinator::Committed;
 use hutong_client::group::reset::{Reset, ResetTarget, topic_names};
@@ -304,7 +304,7 @@ pub fn preview_reset(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 }
 
 /// The ids that the topics of these partitions have now, as one text.
-fn topic_ids(visitor: &mut Visitor<'_>, partitions: &BTreeSet<PartitionName>) -> Result<String> {
+fn topic_ids(visitor: &mut Visitor<'_>, partitions: &BTreeSet<Key>) -> Result<String> {
     let topics = visitor.topics(Some(&topic_names(partitions.iter())))?;
     let ids = BTreeSet::from_iter(topics.iter().map(|topic| topic.topic_id.to_string()));
     Ok(Vec::from_iter(ids).join(","))
@@ -314,8 +314,8 @@ fn chosen_partitions(
     visitor: &mut Visitor<'_>,
     form: &Form,
     reset: &Reset<'_>,
-) -> Result<BTreeSet<PartitionName>> {
-    let mut chosen: BTreeSet<PartitionName> = match form.text("topic") {
+) -> Result<BTreeSet<Key>> {
+    let mut chosen: BTreeSet<Key> = match form.text("topic") {
         "" => reset.old.keys().cloned().collect(),
         name => {
             let partitions = visitor.topic(form)?.partitions.into_iter();

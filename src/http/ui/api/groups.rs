@@ -11,7 +11,7 @@ use super::{Form, Result, Visitor, cut, fitting};
 use crate::ui::limits::{
     WEB_UI_MEMBERS_MAX, WEB_UI_PARTITIONS_MAX, WEB_UI_ROWS_MAX, WEB_UI_WORK_TIME,
 };
-use hutong_client::cluster::PartitionName;
+use hutong_client::cluster::Key;
 use hutong_client::group::consumer_group::group;
 use hutong_client::group::coordinator::committed;
 use hutong_client::group::list::{Filter, groups_of_all};
@@ -142,7 +142,7 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let places = owners.keys().map(|key| ((*key).clone(), committed.get(key).copied())).collect();
     let standing = Standing { places, ..Standing::default() };
     let open = held_back(&mut visitor.cluster, &topics, &ends);
-    let is_held = |key: &&PartitionName| match (standing.places.get(*key), ends.get(*key)) {
+    let is_held = |key: &&Key| match (standing.places.get(*key), ends.get(*key)) {
         (Some(committed), Some(Ok(ends))) => first_unread(*ends, *committed) == open[*key],
         _ => false,
     };
@@ -208,7 +208,7 @@ fn counts(state: Option<QueueState>) -> Value {
 }
 
 /// The names of the topics of these partitions.
-fn names_of<'a>(partitions: impl Iterator<Item = &'a PartitionName>) -> BTreeSet<&'a str> {
+fn names_of<'a>(partitions: impl Iterator<Item = &'a Key>) -> BTreeSet<&'a str> {
     partitions.map(|(topic, _)| topic.as_str()).collect()
 }
 

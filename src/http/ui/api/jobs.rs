@@ -18,7 +18,7 @@ use hutong_client::queue::job_words::{next_try, state_name};
 use hutong_client::queue::jobs::{JobChoice, jobs};
 use hutong_client::queue::letters::{Page, unsent};
 use hutong_client::queue::resend::{LetterPosition, Resender, Which};
-use hutong_client::records::leaders::PartitionLeaders;
+use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_client::settings::{self, Of, describe};
 use hutong_protocol::kafka::job_fields::LetterTopics;
@@ -186,8 +186,7 @@ pub fn resend(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let confirmed: Vec<Confirmed> = serde_json::from_str(form.text("letters"))
         .map_err(|_| Problem::Bad("the request names no letters: reload the page".into()))?;
     for Confirmed { name, id, .. } in &confirmed {
-        let now =
-            PartitionLeaders::find(&mut visitor.cluster, name, false)?.and_then(|found| found.id);
+        let now = Leaders::find(&mut visitor.cluster, name, false)?.and_then(|found| found.id);
         if now.is_none_or(|now| now.to_string() != *id) {
             let why = format!("topic {name} was deleted meanwhile: look at the letters again");
             return Err(Problem::Bad(why));

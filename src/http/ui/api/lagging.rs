@@ -11,7 +11,7 @@ use super::groups::GroupsAndTopics;
 use super::records::{AS_CONSUMER, read};
 use super::{Form, Result, Visitor};
 use crate::ui::limits::{WEB_UI_LAGGING_MAX, WEB_UI_WORK_TIME};
-use hutong_client::cluster::PartitionName;
+use hutong_client::cluster::Key;
 use hutong_client::group::standing::lag;
 use hutong_client::rights;
 use hutong_client::topic::metadata::name;
@@ -22,7 +22,7 @@ use hutong_protocol::security::acl::Operation;
 /// A partition in which a consumer group has lag, or no committed offset.
 struct Lagging<'a> {
     group: &'a str,
-    key: &'a PartitionName,
+    key: &'a Key,
     committed: Option<i64>,
     /// `None` if the group has no committed offset.
     lag: Option<i64>,

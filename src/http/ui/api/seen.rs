@@ -14,7 +14,7 @@ use crate::ui::limits::{
 use crate::ui::schemas::Decoder;
 use hutong_client::records::Record;
 use hutong_client::registry::{Decoded, Json, field_of, name_in_words};
-use hutong_schema::wire::RecordPart;
+use hutong_schema::wire::Part;
 
 /// The beginning of a key, a value or a header.
 #[derive(Serialize)]
@@ -60,16 +60,16 @@ impl<'a> LazyRecord<'a> {
     }
 
     /// The key or the value as the record has it.
-    pub fn bytes(&self, part: RecordPart) -> Option<&[u8]> {
+    pub fn bytes(&self, part: Part) -> Option<&[u8]> {
         field_of(self.record, part)
     }
 
     /// The key or the value as JSON, if a schema decodes it.
-    pub fn json(&self, part: RecordPart) -> Option<&[u8]> {
+    pub fn json(&self, part: Part) -> Option<&[u8]> {
         Some(&self.decoded(part)?.json.as_ref().ok()?.text)
     }
 
-    fn decoded(&self, part: RecordPart) -> Option<&Decoded> {
+    fn decoded(&self, part: Part) -> Option<&Decoded> {
         let decode = || self.decoder?.decode(part, self.record);
         self.decoded[part as usize].get_or_init(decode).as_ref()
     }
@@ -82,7 +82,7 @@ impl<'a> LazyRecord<'a> {
     /// Whether the key or the value names a schema, but couldn't be decoded with it. A field of
     /// eight bytes is ignored, since it is more likely a binary number.
     pub fn is_undecoded(&self) -> bool {
-        RecordPart::BOTH.into_iter().any(|part| {
+        Part::BOTH.into_iter().any(|part| {
             matches!(self.decoded[part as usize].get(), Some(Some(Decoded { json: Err(_), .. })))
                 && self.bytes(part).is_some_and(|bytes| bytes.len() != size_of::<i64>())
         })
@@ -92,7 +92,7 @@ impl<'a> LazyRecord<'a> {
     pub fn shown(&self, max: usize) -> Value {
         let field = |part| Some(FieldPreview::decoded(self.bytes(part)?, self.decoded(part), max));
         let record = self.record;
-        let [key, value] = RecordPart::BOTH.map(field);
+        let [key, value] = Part::BOTH.map(field);
         json!({ "offset": record.offset, "time": record.timestamp, "key": key, "value": value })
     }
 }

@@ -10,7 +10,7 @@ use super::as_shown::{as_json, as_text, unchanged_words};
 use super::seen::LazyRecord;
 use super::{Form, Problem, Result};
 use crate::ui::limits::WEB_UI_PATTERN_BYTES_MAX;
-use hutong_schema::wire::RecordPart;
+use hutong_schema::wire::Part;
 
 /// How many layers of JSON escapes a search removes. JSON is often a string within other JSON,
 /// which escapes its escapes.
@@ -105,7 +105,7 @@ impl SearchFilter {
         };
         let has_key = |pattern: &Pattern| match self.is_key_exact {
             true => is_key(seen, pattern),
-            false => has(pattern, RecordPart::Key),
+            false => has(pattern, Part::Key),
         };
         let has_header = |pattern: &Pattern| {
             let mut headers = record.headers;
@@ -116,7 +116,7 @@ impl SearchFilter {
             && self.number.is_none_or(|number| record.key.is_some_and(|key| is_number(key, number)))
             && self.header.as_ref().is_none_or(has_header)
             && self.key.as_ref().is_none_or(has_key)
-            && self.value.as_ref().is_none_or(|pattern| has(pattern, RecordPart::Value))
+            && self.value.as_ref().is_none_or(|pattern| has(pattern, Part::Value))
     }
 }
 
@@ -127,8 +127,8 @@ fn is_key(seen: &LazyRecord<'_>, pattern: &Pattern) -> bool {
         let is_text = |text: String| text.as_bytes() == pattern.bytes.needle();
         pattern.is_all_of(json) || serde_json::from_slice(json).is_ok_and(is_text)
     };
-    seen.bytes(RecordPart::Key).is_some_and(|key| pattern.is_all_of(key))
-        || seen.json(RecordPart::Key).is_some_and(is_decoded)
+    seen.bytes(Part::Key).is_some_and(|key| pattern.is_all_of(key))
+        || seen.json(Part::Key).is_some_and(is_decoded)
 }
 
 /// Whether a field has the text as it is, or with the escapes of JSON.

@@ -10,7 +10,7 @@ use super::place::{CONTENTS, GroupContents, backups_in};
 use super::shared::SharedFiles;
 use crate::backup::checksums::Checksums;
 use crate::backup::restore::HOLDING;
-use crate::backup::stored::{Faults, StoredBackup, read_contents};
+use crate::backup::stored::{Backup, Faults, read_contents};
 use crate::backup::target::Final;
 use crate::backup::verify::name_of;
 use hutong_core::shard::boundary::files::GroupFile;
@@ -21,7 +21,7 @@ use hutong_protocol::model::text::printable;
 
 /// The newest backup whose description can be read.
 pub(super) struct Earlier {
-    pub stored: StoredBackup,
+    pub stored: Backup,
     faults: Faults,
     /// The random ids of all backups in the same directory.
     ids: Vec<u64>,
@@ -38,14 +38,14 @@ impl Earlier {
         let all = backups_in(place)?;
         let ids = all.iter().filter_map(|dir| Some(read_contents(dir).ok()?.id)).collect();
         for dir in all.iter().rev() {
-            let stored = match StoredBackup::open(dir, true) {
+            let stored = match Backup::open(dir, true) {
                 Ok(stored) => Some(stored),
                 Err(error) if error.is::<Final>() => return Err(error),
                 Err(error) => {
                     shared.pass_over(&error);
                     // An earlier backup that fails to open may still be usable, if only its file of
                     // checksums is lost.
-                    StoredBackup::with(dir, Checksums::read(dir).ok().flatten()).ok()
+                    Backup::with(dir, Checksums::read(dir).ok().flatten()).ok()
                 }
             };
             let Some(stored) = stored else { continue };

@@ -11,9 +11,9 @@ use super::place::GroupContents;
 use super::shards::AskedShard;
 use crate::backup::dense_copy::DenseCopy;
 use crate::backup::journal_copy::JournalCopy;
-use crate::backup::live_source::CopyPace;
+use crate::backup::live_source::Pace;
 use crate::backup::source::{self, Directory, NodeFiles, path_of};
-use crate::backup::target::TargetDirectory;
+use crate::backup::target::Target;
 use crate::os::aligned::AlignedMemory;
 use hutong_core::journal::cluster_tag::ClusterTag;
 use hutong_core::shard::boundary::files::GroupFile;
@@ -38,11 +38,7 @@ pub(super) struct GroupCopy {
 }
 
 /// Prepares to copy a group's journal from its oldest segment on.
-fn journal_copy(
-    from: &AskedShard,
-    group: RaftGroupId,
-    target: &TargetDirectory,
-) -> Result<JournalCopy> {
+fn journal_copy(from: &AskedShard, group: RaftGroupId, target: &Target) -> Result<JournalCopy> {
     let hello = from.hello();
     let cluster = ClusterTag::to_write(&hello.cluster_id, hello.levels.current);
     let source = Rc::new(from.clone());
@@ -55,7 +51,7 @@ impl GroupCopy {
     pub fn new(
         from: &AskedShard,
         led: GroupPoint,
-        target: &TargetDirectory,
+        target: &Target,
         before: Option<&Earlier>,
     ) -> Result<GroupCopy> {
         let group = led.group;
@@ -120,12 +116,7 @@ impl GroupCopy {
     /// Copies the committed journal, then the checkpoint, and then the dense files that the node
     /// has after that. So the checkpoint and the files are older than any end that is chosen for
     /// the journal afterwards.
-    pub fn prepare(
-        &mut self,
-        led: GroupPoint,
-        target: &TargetDirectory,
-        pace: &mut CopyPace<'_>,
-    ) -> Result<()> {
+    pub fn prepare(&mut self, led: GroupPoint, target: &Target, pace: &mut Pace<'_>) -> Result<()> {
         self.dense.catch_up(pace)?;
         self.take_checkpoint(led, target, pace)?;
         self.dense.hold()?;
@@ -133,11 +124,11 @@ impl GroupCopy {
     }
 
     /// Copies the journal as far as it was committed.
-    pub fn follow(&mut self, led: GroupPoint, pace: &mut CopyPace<'_>) -> Result<()> {
+    pub fn follow(&mut self, led: GroupPoint, pace: &mut Pace<'_>) -> Result<()> {
         self.go_on(led, pace).map(drop)
     }
 
-    fn go_on(&mut self, led: GroupPoint, pace: &mut CopyPace<'_>) -> Result<bool> {
+    fn go_on(&mut self, led: GroupPoint, pace: &mut Pace<'_>) -> Result<bool> {
         // In a later term, the group's only voter may be another node than the one that is read.
         self.journal.is_only_replica = led.voters == 1 && led.term == self.term;
         self.journal.go_on(Some(led.committed), pace)
@@ -148,8 +139,8 @@ impl GroupCopy {
     pub fn take_checkpoint(
         &mut self,
         led: GroupPoint,
-        target: &TargetDirectory,
-        pace: &mut CopyPace<'_>,
+        target: &Target,
+        pace: &mut Pace<'_>,
     ) -> Result<()> {
         self.follow(led, pace)?;
         self.journal.trim()?;
@@ -161,7 +152,7 @@ impl GroupCopy {
     pub fn copy_checkpoint(
         &self,
         group: RaftGroupId,
-        target: &TargetDirectory,
+        target: &Target,
     ) -> Result<Option<Checkpoint>> {
         let Some(bytes) = self.from.checkpoint(group)? else { return Ok(None) };
         let checkpoint = checkpoint::decode(&bytes)
@@ -172,7 +163,7 @@ impl GroupCopy {
 
     /// Copies the journal up to the entry that `point` names. Fails if the node has deleted entries
     /// before they were copied.
-    pub fn end(&mut self, point: GroupPoint, pace: &mut CopyPace<'_>) -> Result<()> {
+    pub fn end(&mut self, point: GroupPoint, pace: &mut Pace<'_>) -> Result<()> {
         let has_begun_anew = self.go_on(point, pace)?;
         ensure!(
             !has_begun_anew,
@@ -185,7 +176,7 @@ impl GroupCopy {
     }
 
     /// Discards the progress of the journal's copy, so that it begins again at the oldest segment.
-    pub fn forget_journal(&mut self, target: &TargetDirectory) -> Result<()> {
+    pub fn forget_journal(&mut self, target: &Target) -> Result<()> {
         self.journal = journal_copy(&self.from, self.journal.group(), target)?;
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::order::BucketOrder;
 use super::place::Contents;
-use super::shards::GroupsSurvey;
+use super::shards::Survey;
 use crate::bucket::claims::Claim;
 use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::shard::peers::wire::backup::{GroupPacks, GroupPoint};
@@ -26,7 +26,7 @@ impl LastBackup {
         order: &BucketOrder<'_>,
         all: &[ClaimName],
         owner: Option<u64>,
-        found: &GroupsSurvey,
+        found: &Survey,
     ) -> Option<LastBackup> {
         let may_be_own =
             |name: &&ClaimName| name.is_backup() && owner.is_none_or(|owner| owner == name.owner);
@@ -63,7 +63,7 @@ impl LastBackup {
 }
 
 /// Whether any group of a backup was read from the data directory of one of these shards.
-fn was_read_from(contents: &Contents, found: &GroupsSurvey) -> bool {
+fn was_read_from(contents: &Contents, found: &Survey) -> bool {
     found.shards().any(|shard| {
         contents.groups.values().any(|group| group.directory == shard.hello().directory)
     })

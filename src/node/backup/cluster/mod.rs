@@ -42,8 +42,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 
 use super::checksums::Checksums;
-use super::live_source::{CopyPace, Limits};
-use super::target::{Final, TargetDirectory};
+use super::live_source::{Limits, Pace};
+use super::target::{Final, Target};
 use super::{now_ms, whole};
 use crate::data_dir::random;
 use crate::disk::segment_source::DirSource;
@@ -60,7 +60,7 @@ use hutong_core::shard::restore::progress::KeptProgress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, DenseId, RaftGroupId, SegmentId};
 pub use place::Contents;
 use place::{BackupsDir, CONTENTS, GroupContents};
-use shards::{AskedShard, GroupsSurvey, ReportedReplica};
+use shards::{AskedShard, ReportedReplica, Survey};
 use shared::SharedFiles;
 
 /// How many times a backup tries to bring its copies to a consistent end. An attempt fails if a
@@ -89,8 +89,8 @@ pub struct BackupOrder<'a> {
 }
 
 impl BackupOrder<'_> {
-    fn survey(&self) -> Result<GroupsSurvey> {
-        GroupsSurvey::of((self.brokers)()?.into_iter().map(|(host, port)| {
+    fn survey(&self) -> Result<Survey> {
+        Survey::of((self.brokers)()?.into_iter().map(|(host, port)| {
             let shard = AskedShard::open(&self.dialer, &host, port, self.timeout)?;
             shard.check_level().map(|()| shard)
         }))
@@ -118,10 +118,10 @@ struct Finished {
 
 /// A backup that is being made.
 struct Backup<'a> {
-    target: TargetDirectory,
+    target: Target,
     earlier: Option<Earlier>,
     copies: BTreeMap<RaftGroupId, GroupCopy>,
-    pace: CopyPace<'a>,
+    pace: Pace<'a>,
 }
 
 /// Makes a backup of a cluster in a directory. `progress` is called with the number of bytes that
@@ -138,9 +138,9 @@ pub fn back_up(order: &BackupOrder<'_>, progress: &mut dyn FnMut(u64)) -> Result
     let place = BackupsDir::open(order.place)?;
     let mut shared = SharedFiles::default();
     let earlier = Earlier::find(order.place, &hello.cluster_id, &mut shared)?;
-    let mut pace = CopyPace::new(order.limits.per_second, progress);
+    let mut pace = Pace::new(order.limits.per_second, progress);
     pace.warn = order.warn;
-    let target = TargetDirectory::at(&place.partial())?;
+    let target = Target::at(&place.partial())?;
     let mut backup = Backup { target, earlier, copies: BTreeMap::new(), pace };
     let mut rounds = 1;
     let Finished { contents, has_packs } = loop {
@@ -177,11 +177,7 @@ impl Backup<'_> {
     /// Copies all groups up to a consistent set of last entries. Returns the entries up to which a
     /// restore keeps the consumers' progress, and the time of the backup. If this fails, most of
     /// the copied data is kept for the next attempt.
-    fn round(
-        &mut self,
-        found: &GroupsSurvey,
-        order: &BackupOrder<'_>,
-    ) -> Result<(KeptProgress, i64)> {
+    fn round(&mut self, found: &Survey, order: &BackupOrder<'_>) -> Result<(KeptProgress, i64)> {
         let all = found.groups()?;
         let groups = self.choose_groups(found, &all)?;
         let leaders = found.leaders(&groups)?;
@@ -228,11 +224,7 @@ impl Backup<'_> {
     /// Checks that the earlier backups are of this cluster, and returns the Raft groups to copy. A
     /// group without a leader is left out if it has nothing to copy. If either question needs the
     /// catalog of topics, that is copied first.
-    fn choose_groups(
-        &mut self,
-        found: &GroupsSurvey,
-        all: &[RaftGroupId],
-    ) -> Result<Vec<RaftGroupId>> {
+    fn choose_groups(&mut self, found: &Survey, all: &[RaftGroupId]) -> Result<Vec<RaftGroupId>> {
         let is_led = |group: &RaftGroupId| found.leader(*group).is_ok();
         let knows_a_node =
             |earlier: &Earlier| found.shards().any(|shard| earlier.knows(shard.hello()));
@@ -261,7 +253,7 @@ impl Backup<'_> {
     fn each(
         &mut self,
         points: &BTreeMap<RaftGroupId, GroupPoint>,
-        step: impl Fn(&mut GroupCopy, GroupPoint, &TargetDirectory, &mut CopyPace) -> Result<()>,
+        step: impl Fn(&mut GroupCopy, GroupPoint, &Target, &mut Pace) -> Result<()>,
     ) -> Result<()> {
         for (group, copy) in self.copies.iter_mut().filter(|(group, _)| points.contains_key(group))
         {
@@ -274,7 +266,7 @@ impl Backup<'_> {
 
     /// Chooses the replica from which a group is copied. An in-sync replica whose dense files are
     /// already copied, by this backup or the last one, is preferred to the leader.
-    fn choose_source(&mut self, found: &GroupsSurvey, led: GroupPoint) -> Result<()> {
+    fn choose_source(&mut self, found: &Survey, led: GroupPoint) -> Result<()> {
         let earlier = self.earlier.as_ref();
         let directory =
             earlier.and_then(|earlier| earlier.group(led.group)).map(|copied| copied.directory);

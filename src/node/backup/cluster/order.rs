@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::shards::GroupsSurvey;
+use super::shards::Survey;
 use crate::backup::live_source::Limits;
 use crate::bucket::claims::now_ms;
 use crate::metrics::NodeFacts;
@@ -18,7 +18,7 @@ pub(crate) struct BucketOrder<'a> {
     pub place: &'a Bucket,
     pub maker: Maker<'a>,
     /// Asks all shards of the cluster about their Raft groups.
-    pub survey: &'a dyn Fn() -> Result<GroupsSurvey>,
+    pub survey: &'a dyn Fn() -> Result<Survey>,
     /// A local folder in which the backup's files are prepared for their upload.
     pub scratch: &'a Path,
     pub limits: Limits,

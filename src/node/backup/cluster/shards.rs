@@ -44,7 +44,7 @@ enum Way {
 }
 
 /// The state of all Raft groups, as the shards of the cluster have reported it at one time.
-pub(crate) struct GroupsSurvey {
+pub(crate) struct Survey {
     answers: Vec<ReplicasReport>,
 }
 
@@ -192,12 +192,12 @@ impl OpenFile for FarFile {
     }
 }
 
-impl GroupsSurvey {
+impl Survey {
     /// Asks these shards in their order, and leaves out those that don't answer.
     ///
     /// # Errors
     /// If no shard answers.
-    pub fn of(shards: impl IntoIterator<Item = Result<AskedShard>>) -> Result<GroupsSurvey> {
+    pub fn of(shards: impl IntoIterator<Item = Result<AskedShard>>) -> Result<Survey> {
         let mut answers = Vec::new();
         let mut problem = Error::msg("no node answers");
         for shard in shards {
@@ -208,12 +208,12 @@ impl GroupsSurvey {
                 Err(error) => problem = error,
             }
         }
-        if answers.is_empty() { Err(problem) } else { Ok(GroupsSurvey { answers }) }
+        if answers.is_empty() { Err(problem) } else { Ok(Survey { answers }) }
     }
 
     /// Asks the shards that have answered this survey again for the state of their Raft groups.
-    pub fn again(&self) -> Result<GroupsSurvey> {
-        GroupsSurvey::of(self.shards().cloned().map(Ok))
+    pub fn again(&self) -> Result<Survey> {
+        Survey::of(self.shards().cloned().map(Ok))
     }
 
     pub fn shards(&self) -> impl Iterator<Item = &AskedShard> {
@@ -314,7 +314,7 @@ impl GroupsSurvey {
 
 /// Lets `BackupPoint::make` ask the shards of a survey where the backup's journals are to end.
 struct Asking<'a> {
-    found: &'a GroupsSurvey,
+    found: &'a Survey,
     appended: &'a dyn Fn() -> Result<Indexes>,
     began: Instant,
 }

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Error, Result};
 
 use crate::backup::in_bucket::{is_damage, read_pack, read_part};
-use crate::backup::live_source::CopyPace;
-use crate::backup::stored::{Faults, StoredBackup, check_faults};
+use crate::backup::live_source::Pace;
+use crate::backup::stored::{Backup, Faults, check_faults};
 use crate::bucket::claims::{Claim, FilePart};
 use hutong_bucket::Bucket;
-use hutong_core::packs::ObjectName;
+use hutong_core::packs::Name;
 use hutong_core::packs::claims::Objects;
 use hutong_protocol::model::ids::RaftGroupId;
 
@@ -83,7 +83,7 @@ impl SharedFiles {
     }
 }
 
-impl Shareable for StoredBackup {
+impl Shareable for Backup {
     type Piece = RaftGroupId;
 
     fn pieces(&self) -> Vec<RaftGroupId> {
@@ -92,7 +92,7 @@ impl Shareable for StoredBackup {
     }
 
     fn faults_of(&self, group: &RaftGroupId) -> Result<Faults> {
-        Ok(self.damage(*group, &mut CopyPace::new(None, &mut |_| ())).faults)
+        Ok(self.damage(*group, &mut Pace::new(None, &mut |_| ())).faults)
     }
 
     fn describe(&self, faults: &Faults) -> Vec<String> {
@@ -128,13 +128,13 @@ pub(super) struct PacksIn<'a> {
 }
 
 impl Shareable for PacksIn<'_> {
-    type Piece = ObjectName;
+    type Piece = Name;
 
-    fn pieces(&self) -> Vec<ObjectName> {
+    fn pieces(&self) -> Vec<Name> {
         self.claim.packs().filter(|pack| self.objects.contains_key(&pack.to_string())).collect()
     }
 
-    fn faults_of(&self, pack: &ObjectName) -> Result<Faults> {
+    fn faults_of(&self, pack: &Name) -> Result<Faults> {
         faults_of_object(pack.to_string(), read_pack(self.place, *pack))
     }
 }

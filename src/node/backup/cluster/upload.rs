@@ -14,12 +14,12 @@ use super::group::GroupCopy;
 use super::last::LastBackup;
 use super::order::{BucketOrder, Maker};
 use super::pins::Pins;
-use super::shards::{AskedShard, GroupsSurvey};
+use super::shards::{AskedShard, Survey};
 use super::{Backup, Contents, Finished, PAUSE};
-use crate::backup::live_source::CopyPace;
+use crate::backup::live_source::Pace;
 use crate::backup::parts::{Needed, Uploader};
 use crate::backup::source::path_of;
-use crate::backup::target::{Final, TargetDirectory};
+use crate::backup::target::{Final, Target};
 use crate::bucket::claims::{Claim, FilePart, now_ms};
 use crate::data_dir::group_files;
 use crate::disk::budget::DiskBudget;
@@ -113,8 +113,8 @@ fn attempt(
         pins.renew_if_due();
         progress(bytes);
     };
-    let mut target = TargetDirectory::at(order.scratch)?;
-    let mut pace = CopyPace::new(order.limits.per_second, &mut on_read);
+    let mut target = Target::at(order.scratch)?;
+    let mut pace = Pace::new(order.limits.per_second, &mut on_read);
     let found = (order.survey)()?;
     match order.maker {
         Maker::Node(node, _) => {
@@ -148,12 +148,7 @@ fn attempt(
 impl GroupCopy {
     /// Copies the group's checkpoint, and then opens the dense files that the replica has at that
     /// moment. These files have all records that the checkpoint doesn't find in the journal.
-    fn hold(
-        &mut self,
-        group: RaftGroupId,
-        target: &TargetDirectory,
-        needed: &mut Needed,
-    ) -> Result<()> {
+    fn hold(&mut self, group: RaftGroupId, target: &Target, needed: &mut Needed) -> Result<()> {
         if let Some(checkpoint) = self.copy_checkpoint(group, target)? {
             needed.add(checkpoint);
         }
@@ -164,9 +159,9 @@ impl GroupCopy {
     fn upload_held(
         &mut self,
         needed: &Needed,
-        target: &TargetDirectory,
+        target: &Target,
         uploader: &mut Uploader<'_>,
-        pace: &mut CopyPace<'_>,
+        pace: &mut Pace<'_>,
     ) -> Result<()> {
         let directory = self.from.hello().directory;
         self.dense.finish_by(|original, identity| {
@@ -183,7 +178,7 @@ impl Backup<'_> {
     /// pinned.
     fn begin_uploads(
         &mut self,
-        found: &GroupsSurvey,
+        found: &Survey,
         earlier: Option<&Contents>,
         uploader: &mut Uploader<'_>,
     ) -> Result<()> {
@@ -213,7 +208,7 @@ impl Backup<'_> {
     /// a restore keeps every offset commit in the copied journals.
     fn upload_pinned(
         &mut self,
-        found: &GroupsSurvey,
+        found: &Survey,
         pins: &Pins,
         uploader: &mut Uploader<'_>,
     ) -> Result<(Contents, bool)> {

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::listeners::{ListenerConfig, protocol_option};
+use crate::config::listeners::{Listener, protocol_option};
 use crate::config::{Config, ConfigError};
 use hutong_protocol::security::names::{PeerSecurity, Protocol};
 
@@ -116,8 +116,8 @@ pub(crate) fn check_new_node(config: &Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
-fn cure(config: &Config, open: &[&ListenerConfig]) -> Vec<String> {
-    let host = |listener: &&ListenerConfig| match listener.reach.advertise_host.split_once('.') {
+fn cure(config: &Config, open: &[&Listener]) -> Vec<String> {
+    let host = |listener: &&Listener| match listener.reach.advertise_host.split_once('.') {
         Some((_, domain)) if listener.reach.has_one_port() => format!("'*.{domain}'"),
         _ => listener.reach.advertise_host.clone(),
     };

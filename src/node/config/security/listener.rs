@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{LoginOptions, SecurityOptions};
 use crate::config::checks::{ConfigError, items, one_of, within};
-use crate::config::listeners::{ListenerConfig, protocol_option};
+use crate::config::listeners::{Listener, protocol_option};
 use hutong_protocol::security::names::{Mechanism, Protocol};
 use hutong_protocol::security::scram::Hash;
 use hutong_tls::settings::{ClientAuth, ListenerTls};
@@ -38,7 +38,7 @@ impl ListenerSecurity {
 /// The security of each listener, in the same order.
 pub(super) fn secure_all(
     options: &SecurityOptions,
-    listeners: &[ListenerConfig],
+    listeners: &[Listener],
 ) -> Result<Vec<ListenerSecurity>, ConfigError> {
     check_shared_options(options, listeners)?;
     for (name, own) in &options.by_listener {
@@ -50,7 +50,7 @@ pub(super) fn secure_all(
 /// Checks that each option for all listeners has an effect on one of them.
 fn check_shared_options(
     options: &SecurityOptions,
-    listeners: &[ListenerConfig],
+    listeners: &[Listener],
 ) -> Result<(), ConfigError> {
     let shared = &options.all_listeners;
     let with = |has: fn(Protocol) -> bool| listeners.iter().find(|listener| has(listener.protocol));
@@ -93,11 +93,10 @@ fn check_shared_options(
 fn check_own_options(
     name: &str,
     own: &LoginOptions,
-    listeners: &[ListenerConfig],
+    listeners: &[Listener],
 ) -> Result<(), ConfigError> {
     let table = format!("[listener.name.{}]", name.to_ascii_lowercase().escape_debug());
-    let Some(ListenerConfig { protocol, .. }) =
-        listeners.iter().find(|listener| listener.name == name)
+    let Some(Listener { protocol, .. }) = listeners.iter().find(|listener| listener.name == name)
     else {
         let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
         return Err(ConfigError::Invalid(format!(
@@ -116,10 +115,7 @@ fn check_own_options(
     }
 }
 
-fn secure(
-    options: &SecurityOptions,
-    listener: &ListenerConfig,
-) -> Result<ListenerSecurity, ConfigError> {
+fn secure(options: &SecurityOptions, listener: &Listener) -> Result<ListenerSecurity, ConfigError> {
     let name = listener.name.clone();
     let protocol = listener.protocol;
     let mut shared = options.all_listeners.clone();
@@ -153,7 +149,7 @@ fn secure(
     Ok(secured)
 }
 
-fn tls(own: &LoginOptions, listener: &ListenerConfig) -> Result<ListenerTls, ConfigError> {
+fn tls(own: &LoginOptions, listener: &Listener) -> Result<ListenerTls, ConfigError> {
     let needed = |file: &Option<PathBuf>, flag: &str, what: &str| {
         file.clone().ok_or_else(|| {
             ConfigError::Invalid(format!(

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use super::checks::{ConfigError, within};
 use crate::config::checks::{items, one_of};
-use crate::config::listeners::ListenerConfig;
+use crate::config::listeners::Listener;
 use crate::config::rest::RestApi;
 use hutong_protocol::limits::USER_NAME_BYTES_MAX;
 use hutong_protocol::model::ids::ListenerId;
@@ -122,7 +122,7 @@ impl Security {
     /// no other node.
     pub(super) fn new(
         options: &SecurityOptions,
-        listeners: &[ListenerConfig],
+        listeners: &[Listener],
         is_alone: bool,
     ) -> Result<Security, ConfigError> {
         let secured = listener::secure_all(options, listeners)?;

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::*;
-use crate::security::acl::{AccessQuestion, Decision, explain};
+use crate::security::acl::{Decision, Question, explain};
 
 const HOST: &str = "192.0.2.7";
 
@@ -51,7 +51,7 @@ proptest! {
         let host = HOST;
         let kind = ResourceKind::Topic;
         let decide = |operation, name: &str| {
-            explain(list.iter().copied(), AccessQuestion { principal, host, operation, kind, name })
+            explain(list.iter().copied(), Question { principal, host, operation, kind, name })
         };
         for name in &names {
             for operation in Operation::VALUES {

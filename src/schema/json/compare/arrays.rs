@@ -1,8 +1,8 @@
 //! The rules for arrays. The items of a tuple follow the rules for the properties of an object.
 
 use super::Comparison;
-use super::goal::{FoundDifferences, GaveUp, GoalPair, GoalResult};
-use crate::json::graph::{Graph, Id, Subschema};
+use super::goal::{Findings, GaveUp, GoalPair, GoalResult};
+use crate::json::graph::{Graph, Id, Node};
 use crate::json::kinds::Kinds;
 use crate::json::words::below;
 
@@ -33,7 +33,7 @@ impl<'a> Comparison<'a> {
         // The item at this index stands for all later ones.
         let last = written.iter().map(|tuple| tuple.rest_start).fold(read.rest_start, usize::max);
         let length_max = pair.writers.iter().filter_map(|node| node.asserts.sizes[ITEMS].max).min();
-        let mut found = FoundDifferences::default();
+        let mut found = Findings::default();
         for index in (0..=last).take_while(|index| length_max.is_none_or(|max| max > *index as u64))
         {
             self.budget.pay(1 + written.len())?;
@@ -46,9 +46,9 @@ impl<'a> Comparison<'a> {
                 found.add(item(pair, reader, is_listed, writers.is_empty()).unwrap_or(differences));
             }
         }
-        let is_unique = |node: &Subschema| node.asserts.has_unique_items;
+        let is_unique = |node: &Node| node.asserts.has_unique_items;
         if is_unique(pair.reader) && !pair.writers.iter().any(|writer| is_unique(writer)) {
-            found.add(FoundDifferences::one(
+            found.add(Findings::one(
                 &below(&pair.reader.path, "uniqueItems"),
                 "UNIQUE_ITEMS_ADDED",
                 "the writer's schema allows equal items, but the reader's doesn't: remove \
@@ -62,7 +62,7 @@ impl<'a> Comparison<'a> {
     fn tuple(
         &mut self,
         graph: &'a Graph,
-        node: &'a Subschema,
+        node: &'a Node,
         is_reader: bool,
     ) -> Result<Tuple<'a>, GaveUp> {
         let prefix = &node.prefix_items[..];
@@ -71,8 +71,8 @@ impl<'a> Comparison<'a> {
             return Ok(tuple);
         }
         let parts = self.evaluating_parts(graph, node, is_reader)?;
-        let takes_all = |part: &&Subschema| part.items.or(part.unevaluated_items).is_some();
-        let may_take_any = |part: &&Subschema| !is_reader && part.contains.is_some();
+        let takes_all = |part: &&Node| part.items.or(part.unevaluated_items).is_some();
+        let may_take_any = |part: &&Node| !is_reader && part.contains.is_some();
         if !parts.iter().any(takes_all) && !parts.iter().chain([&node]).any(may_take_any) {
             tuple.rest = node.unevaluated_items;
             let lengths = parts.iter().map(|part| part.prefix_items.len());
@@ -82,7 +82,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn contains(&mut self, pair: &GoalPair<'a>) -> GoalResult {
-        let Some(read) = pair.reader.contains else { return Ok(FoundDifferences::default()) };
+        let Some(read) = pair.reader.contains else { return Ok(Findings::default()) };
         let mode = pair.goal.mode;
         let wanted = pair.reader.asserts.contained;
         let mut has_enough = wanted.min == 0;
@@ -99,9 +99,9 @@ impl<'a> Comparison<'a> {
                     && self.covers(mode.negated(), written, &[read], Kinds::ALL)?.is_empty();
         }
         if has_enough && has_few_enough {
-            return Ok(FoundDifferences::default());
+            return Ok(Findings::default());
         }
-        Ok(FoundDifferences::one(
+        Ok(Findings::one(
             &below(&pair.reader.path, "contains"),
             "CONTAINS_NARROWED",
             "the writer's arrays may not have the items that the reader's \"contains\" asks for: \
@@ -117,7 +117,7 @@ fn item(
     reader: Id,
     is_listed: (bool, bool),
     is_open: bool,
-) -> Option<FoundDifferences> {
+) -> Option<Findings> {
     let reader = &pair.reading.graph.nodes[reader];
     let is_closed = reader.kinds == Kinds::NONE;
     let (rule, words) = match is_listed {
@@ -138,5 +138,5 @@ fn item(
         ),
         _ => return None,
     };
-    Some(FoundDifferences::one(&reader.path, rule, words))
+    Some(Findings::one(&reader.path, rule, words))
 }

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use indexmap::IndexMap;
 
 use super::goal::{GaveUp, StepBudget};
-use crate::json::graph::{Graph, Id, Subschema};
+use crate::json::graph::{Graph, Id, Node};
 use crate::json::limits::PAIR_STEPS;
 
 /// A node of the left graph, and one of the right.
@@ -62,12 +62,8 @@ impl<'a> Equality<'a> {
 }
 
 /// Whether two nodes are equal, apart from what their subschemas say.
-fn look_alike(
-    left: &Subschema,
-    right: &Subschema,
-    budget: &mut StepBudget,
-) -> Result<bool, GaveUp> {
+fn look_alike(left: &Node, right: &Node, budget: &mut StepBudget) -> Result<bool, GaveUp> {
     budget.pay((PAIR_STEPS + (left.weight() + right.weight()) / 8) as usize)?;
-    let places = |node| Subschema::edges(node).map(|edge| (edge.keyword, edge.place));
+    let places = |node| Node::edges(node).map(|edge| (edge.keyword, edge.place));
     Ok(left.asserts == right.asserts && places(left).eq(places(right)))
 }

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use crate::json::graph::{Id, Subschema};
+use crate::json::graph::{Id, Node};
 use crate::json::kinds::Kinds;
 use crate::json::validator::Validator;
 use crate::limits::DIFFERENCES_MAX;
@@ -39,8 +39,8 @@ pub struct GoalPair<'a> {
     pub goal: Goal,
     pub reading: &'a Validator,
     pub writing: &'a Validator,
-    pub reader: &'a Subschema,
-    pub writers: Vec<&'a Subschema>,
+    pub reader: &'a Node,
+    pub writers: Vec<&'a Node>,
 }
 
 impl GoalPair<'_> {
@@ -61,14 +61,14 @@ impl GoalPair<'_> {
 
 /// The differences that were found. Many goals share them.
 #[derive(Clone, Default)]
-pub struct FoundDifferences(Vec<Rc<Difference>>);
+pub struct Findings(Vec<Rc<Difference>>);
 
-impl FoundDifferences {
-    pub fn one(path: &str, rule: &'static str, words: impl Into<String>) -> FoundDifferences {
-        FoundDifferences(vec![Rc::new(Difference { path: path.into(), rule, words: words.into() })])
+impl Findings {
+    pub fn one(path: &str, rule: &'static str, words: impl Into<String>) -> Findings {
+        Findings(vec![Rc::new(Difference { path: path.into(), rule, words: words.into() })])
     }
 
-    pub fn add(&mut self, more: FoundDifferences) {
+    pub fn add(&mut self, more: Findings) {
         let known = self.0.len();
         for difference in more.0 {
             if self.0.len() < DIFFERENCES_MAX && !self.0[..known].contains(&difference) {
@@ -93,7 +93,7 @@ impl FoundDifferences {
 /// The comparison has used up its steps or its depth.
 pub struct GaveUp;
 
-pub type GoalResult = Result<FoundDifferences, GaveUp>;
+pub type GoalResult = Result<Findings, GaveUp>;
 
 /// The steps that are left.
 pub struct StepBudget(pub u64);

@@ -1,7 +1,7 @@
 //! The rules for `allOf`, `anyOf`, `oneOf`, `not` and `if`.
 
 use super::Comparison;
-use super::goal::{FoundDifferences, GaveUp, Goal, GoalPair, GoalResult};
+use super::goal::{Findings, GaveUp, Goal, GoalPair, GoalResult};
 use crate::json::graph::Id;
 use crate::json::kinds::Kinds;
 use crate::json::words::below;
@@ -35,12 +35,12 @@ impl<'a> Comparison<'a> {
                 return Ok(found);
             }
         }
-        Ok(FoundDifferences::default())
+        Ok(Findings::default())
     }
 
     pub(super) fn logic(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let Goal { mode, kinds, ref writers, .. } = pair.goal;
-        let mut found = FoundDifferences::default();
+        let mut found = Findings::default();
         for part in &pair.reader.all_of {
             found.add(self.covers(mode, *part, writers, kinds)?);
         }
@@ -80,7 +80,7 @@ impl<'a> Comparison<'a> {
         let was_any_of = pair.writers.iter().any(|writer| !writer.any_of.is_empty())
             && pair.writers.iter().all(|writer| writer.one_of.is_empty());
         let forbids_overlap = keyword == "oneOf" && (pair.goal.mode.is_exact || was_any_of);
-        let mut found = FoundDifferences::default();
+        let mut found = Findings::default();
         let mut missing = Kinds::NONE;
         for kind in pair.goal.kinds.each().filter(|kind| pair.has(*kind)) {
             let has_kind = |id: &Id| pair.reading.graph.nodes[*id].kinds.meets(kind);
@@ -88,7 +88,7 @@ impl<'a> Comparison<'a> {
             if candidates.is_empty() {
                 missing = missing | kind;
             } else if candidates.len() > 1 && forbids_overlap {
-                found.add(FoundDifferences::one(
+                found.add(Findings::one(
                     &path,
                     "COMBINED_TYPE_CHANGED",
                     "the reader's oneOf refuses a value that fits two alternatives, but the \
@@ -103,7 +103,7 @@ impl<'a> Comparison<'a> {
                 "the writer's schema allows {}, but no alternative of the reader's does: add one",
                 missing.words()
             );
-            found.add(FoundDifferences::one(&path, "SUM_TYPE_NARROWED", words));
+            found.add(Findings::one(&path, "SUM_TYPE_NARROWED", words));
         }
         Ok(found)
     }
@@ -120,11 +120,11 @@ impl<'a> Comparison<'a> {
             self.budget.pay(pair.writers.len())?;
             for writer in &pair.goal.writers {
                 if self.are_equal(pair, *branch, *writer)? {
-                    return Ok(FoundDifferences::default());
+                    return Ok(Findings::default());
                 }
             }
         }
-        let mut nearest = FoundDifferences::default();
+        let mut nearest = Findings::default();
         for branch in branches {
             let found = self.covers(pair.goal.mode, *branch, &pair.goal.writers, kind)?;
             if found.is_empty() || branches.len() == 1 {
@@ -134,7 +134,7 @@ impl<'a> Comparison<'a> {
                 nearest = found;
             }
         }
-        let mut found = FoundDifferences::one(
+        let mut found = Findings::one(
             path,
             "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
             "no alternative of the reader's schema allows all that the writer's does: keep each \
@@ -149,14 +149,14 @@ impl<'a> Comparison<'a> {
         let Goal { mode, kinds, .. } = pair.goal;
         let can_apply = |id: &Id| pair.reading.graph.nodes[*id].kinds.meets(kinds);
         let Some(forbidden) = pair.reader.not.filter(can_apply) else {
-            return Ok(FoundDifferences::default());
+            return Ok(Findings::default());
         };
         for written in pair.writers.iter().filter_map(|writer| writer.not) {
             if self.covers(mode.negated(), written, &[forbidden], kinds)?.is_empty() {
-                return Ok(FoundDifferences::default());
+                return Ok(Findings::default());
             }
         }
-        Ok(FoundDifferences::one(
+        Ok(Findings::one(
             &below(&pair.reader.path, "not"),
             "NOT_TYPE_EXTENDED",
             "the reader's \"not\" may forbid what the writer's schema allows: forbid no more \
@@ -167,7 +167,7 @@ impl<'a> Comparison<'a> {
     /// The writer's `then` and `else` only count if it has the same `if`.
     fn condition(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let Goal { mode, kinds, .. } = pair.goal;
-        let Some(condition) = pair.reader.condition else { return Ok(FoundDifferences::default()) };
+        let Some(condition) = pair.reader.condition else { return Ok(Findings::default()) };
         let mut thens = Vec::new();
         let mut otherwises = Vec::new();
         let mut is_known = false;
@@ -180,7 +180,7 @@ impl<'a> Comparison<'a> {
                 otherwises.extend(writer.otherwise);
             }
         }
-        let mut found = FoundDifferences::default();
+        let mut found = Findings::default();
         for (read, written) in [(pair.reader.then, thens), (pair.reader.otherwise, otherwises)] {
             if let Some(read) = read {
                 found.add(self.covers(mode, read, &pair.writers_with(written), kinds)?);
@@ -189,7 +189,7 @@ impl<'a> Comparison<'a> {
         if is_known || found.is_empty() {
             return Ok(found);
         }
-        Ok(FoundDifferences::one(
+        Ok(Findings::one(
             &below(&pair.reader.path, "if"),
             "CONDITION_CHANGED",
             "the writer's schema lacks this \"if\", so its records may not fit the reader's \

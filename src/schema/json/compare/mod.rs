@@ -26,7 +26,7 @@ use super::limits::{COMPARE_DEPTH_MAX, COMPARE_STEPS, PAIR_STEPS};
 use super::validator::Validator;
 use crate::terms::{Difference, Policy};
 use equal::Equality;
-use goal::{FoundDifferences, GaveUp, Goal, GoalPair, GoalResult, Mode, StepBudget};
+use goal::{Findings, GaveUp, Goal, GoalPair, GoalResult, Mode, StepBudget};
 
 pub fn differences(reader: &Validator, writer: &Validator, policy: Policy) -> Vec<Difference> {
     let found = differences_by(reader, writer, policy);
@@ -68,7 +68,7 @@ struct Comparison<'a> {
     equality: Equality<'a>,
     /// The goals that hold, if those that are still being compared do. This ends recursion.
     assumed: IndexSet<Goal>,
-    failed: HashMap<Goal, FoundDifferences>,
+    failed: HashMap<Goal, Findings>,
     regexes: HashMap<&'a str, Option<Regex>>,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Comparison<'a> {
     fn covers(&mut self, mode: Mode, reader: Id, writers: &[Id], kinds: Kinds) -> GoalResult {
         let pair = self.pair(mode, reader, writers, kinds)?;
         if pair.goal.kinds == Kinds::NONE || pair.reader.is_empty() || self.is_unchanged(&pair)? {
-            return Ok(FoundDifferences::default());
+            return Ok(Findings::default());
         }
         if let Some(found) = self.failed.get(&pair.goal) {
             self.budget.pay(found.len() * PAIR_STEPS as usize)?;
@@ -85,7 +85,7 @@ impl<'a> Comparison<'a> {
         }
         let (first_assumption, is_new) = self.assumed.insert_full(pair.goal.clone());
         if !is_new {
-            return Ok(FoundDifferences::default());
+            return Ok(Findings::default());
         }
         self.depth += 1;
         if self.depth > COMPARE_DEPTH_MAX {
@@ -158,7 +158,7 @@ impl<'a> Comparison<'a> {
         // To go through each union's branches multiplies the work, and often isn't needed. But
         // without them, a property that they list would look new, which the lenient policy allows.
         if !pair.goal.mode.is_lenient && self.keywords(pair)?.is_empty() {
-            return Ok(FoundDifferences::default());
+            return Ok(Findings::default());
         }
         self.each_branch(pair, branches)
     }

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::Comparison;
-use super::goal::{FoundDifferences, GaveUp, GoalPair, GoalResult};
-use crate::json::graph::{Graph, Id, Subschema};
+use super::goal::{Findings, GaveUp, GoalPair, GoalResult};
+use crate::json::graph::{Graph, Id, Node};
 use crate::json::kinds::Kinds;
 use crate::json::limits::PAIR_STEPS;
 use crate::json::pattern::are_disjoint;
@@ -15,11 +15,11 @@ use crate::limits::DIFFERENCES_MAX;
 /// What one node says about the properties of an object.
 struct PropertyRules<'a> {
     graph: &'a Graph,
-    node: &'a Subschema,
+    node: &'a Node,
     /// What applies to a property that none of the `listers` has a name or a pattern for.
     rest: Option<Id>,
     /// The node itself. For `unevaluatedProperties`, also its parts.
-    listers: Vec<&'a Subschema>,
+    listers: Vec<&'a Node>,
     /// Whether it is the reader's. In doubt, a reader's subschema applies, and a writer's doesn't.
     is_reader: bool,
 }
@@ -38,7 +38,7 @@ impl<'a> Comparison<'a> {
                 names.extend(lister.properties.keys());
             }
         }
-        let mut found = FoundDifferences::default();
+        let mut found = Findings::default();
         for name in names {
             found.add(self.property(pair, &read, &written, name)?);
         }
@@ -60,7 +60,7 @@ impl<'a> Comparison<'a> {
     fn model(
         &mut self,
         graph: &'a Graph,
-        node: &'a Subschema,
+        node: &'a Node,
         is_reader: bool,
     ) -> Result<PropertyRules<'a>, GaveUp> {
         let mut model = PropertyRules {
@@ -72,9 +72,8 @@ impl<'a> Comparison<'a> {
         };
         if model.rest.is_none() && node.unevaluated_properties.is_some() {
             let parts = self.evaluating_parts(graph, node, is_reader)?;
-            let takes_all = |part: &&Subschema| {
-                part.additional_properties.or(part.unevaluated_properties).is_some()
-            };
+            let takes_all =
+                |part: &&Node| part.additional_properties.or(part.unevaluated_properties).is_some();
             if !parts.iter().any(takes_all) {
                 model.rest = node.unevaluated_properties;
                 model.listers.extend(parts);
@@ -88,9 +87,9 @@ impl<'a> Comparison<'a> {
     pub(super) fn evaluating_parts(
         &mut self,
         graph: &'a Graph,
-        node: &'a Subschema,
+        node: &'a Node,
         is_reader: bool,
-    ) -> Result<Vec<&'a Subschema>, GaveUp> {
+    ) -> Result<Vec<&'a Node>, GaveUp> {
         let mut seen = BTreeSet::new();
         let mut unseen = vec![node];
         while let Some(node) = unseen.pop() {
@@ -154,11 +153,11 @@ impl<'a> Comparison<'a> {
         let is_in_reader = pair.reader.properties.contains_key(name);
         let is_in_writer = is_listed(written, name);
         if pair.goal.mode.is_lenient && is_in_reader != is_in_writer && !pair.is_required(name) {
-            return Ok(FoundDifferences::default());
+            return Ok(Findings::default());
         }
         let readers = self.applying(std::slice::from_ref(read), name)?;
         let writers = self.applying(written, name)?;
-        let mut found = FoundDifferences::default();
+        let mut found = Findings::default();
         for reader in &readers {
             found.add(self.covers(pair.goal.mode, *reader, &writers, Kinds::ALL)?);
         }
@@ -175,7 +174,7 @@ impl<'a> Comparison<'a> {
         read: &PropertyRules<'a>,
         written: &[PropertyRules<'a>],
     ) -> GoalResult {
-        let mut found = FoundDifferences::default();
+        let mut found = Findings::default();
         for (pattern, id) in &pair.reader.pattern_properties {
             let may_match = |model: &PropertyRules<'a>, other: Option<&str>| {
                 if model.node.pattern_properties.contains_key(pattern) {
@@ -184,12 +183,12 @@ impl<'a> Comparison<'a> {
                 other.is_none_or(|other| !are_disjoint(pattern, other))
             };
             let differences = self.unnamed(pair, *id, written, may_match)?;
-            let is_old = |writer: &&Subschema| writer.pattern_properties.contains_key(pattern);
+            let is_old = |writer: &&Node| writer.pattern_properties.contains_key(pattern);
             if differences.is_empty() || pair.writers.iter().any(is_old) {
                 found.add(differences);
                 continue;
             }
-            found.add(FoundDifferences::one(
+            found.add(Findings::one(
                 &below(&below(&pair.reader.path, "patternProperties"), pattern),
                 "PATTERN_PROPERTY_ADDED",
                 "the writer's schema allows other values under names that match this pattern \
@@ -228,7 +227,7 @@ impl<'a> Comparison<'a> {
             if found.is_empty() {
                 break;
             }
-            found = FoundDifferences::default();
+            found = Findings::default();
             for pattern in model.listers.iter().flat_map(|node| node.pattern_properties.keys()) {
                 self.budget.pay(PAIR_STEPS as usize + pattern.len())?;
                 if counts(model, Some(pattern)) {
@@ -246,7 +245,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn dependencies(&mut self, pair: &GoalPair<'a>, written: &[PropertyRules<'a>]) -> GoalResult {
-        let mut found = FoundDifferences::default();
+        let mut found = Findings::default();
         for (name, read) in &pair.reader.dependent {
             let is_forbidden = |id: &Id| pair.writing.graph.nodes[*id].kinds == Kinds::NONE;
             if self.applying(written, name)?.iter().any(is_forbidden) {
@@ -265,7 +264,7 @@ impl<'a> Comparison<'a> {
                  remove the dependency",
                 quoted(name)
             );
-            found.add(FoundDifferences::one(
+            found.add(Findings::one(
                 &pair.reading.graph.nodes[*read].path,
                 "DEPENDENCY_ADDED",
                 words,
@@ -295,7 +294,7 @@ fn path_of(pair: &GoalPair<'_>, name: &str) -> String {
 }
 
 /// The difference for a property that only the reader lists.
-fn added(pair: &GoalPair<'_>, name: &str, writers: &[Id]) -> FoundDifferences {
+fn added(pair: &GoalPair<'_>, name: &str, writers: &[Id]) -> Findings {
     let path = path_of(pair, name);
     let name = quoted(name);
     if is_open(&pair.writing.graph, writers.iter().copied()) {
@@ -306,21 +305,17 @@ fn added(pair: &GoalPair<'_>, name: &str, writers: &[Id]) -> FoundDifferences {
              optional properties come and go, or have \"additionalProperties\": false from the \
              first version on"
         );
-        return FoundDifferences::one(&path, "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", words);
+        return Findings::one(&path, "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", words);
     }
     let words = format!(
         "the writer's additionalProperties or patternProperties allow values for {name} that the \
          reader's property refuses: allow them, or set the subject's compatibilityPolicy to LENIENT"
     );
-    FoundDifferences::one(
-        &path,
-        "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
-        words,
-    )
+    Findings::one(&path, "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", words)
 }
 
 /// The difference for a property that only the writer lists.
-fn removed(pair: &GoalPair<'_>, name: &str, readers: &[Id]) -> FoundDifferences {
+fn removed(pair: &GoalPair<'_>, name: &str, readers: &[Id]) -> Findings {
     let cure = if pair.is_required(name) {
         "list it there too"
     } else {
@@ -341,10 +336,10 @@ fn removed(pair: &GoalPair<'_>, name: &str, readers: &[Id]) -> FoundDifferences 
         "the writer's schema has the property {name}, but the reader's doesn't list it and \
          {cause}: {cure}"
     );
-    FoundDifferences::one(&path, rule, words)
+    Findings::one(&path, rule, words)
 }
 
-fn narrowed_rest(pair: &GoalPair<'_>, rest: Id) -> FoundDifferences {
+fn narrowed_rest(pair: &GoalPair<'_>, rest: Id) -> Findings {
     let is_closed = pair.reading.graph.nodes[rest].kinds == Kinds::NONE;
     let keyword = match pair.reader.additional_properties {
         Some(_) => "additionalProperties",
@@ -357,12 +352,12 @@ fn narrowed_rest(pair: &GoalPair<'_>, rest: Id) -> FoundDifferences {
     );
     let rule =
         if is_closed { "ADDITIONAL_PROPERTIES_REMOVED" } else { "ADDITIONAL_PROPERTIES_NARROWED" };
-    FoundDifferences::one(&below(&pair.reader.path, keyword), rule, words)
+    Findings::one(&below(&pair.reader.path, keyword), rule, words)
 }
 
 /// A property may only become required if it has a default.
-fn required(pair: &GoalPair<'_>, written: &[PropertyRules<'_>]) -> FoundDifferences {
-    let mut found = FoundDifferences::default();
+fn required(pair: &GoalPair<'_>, written: &[PropertyRules<'_>]) -> Findings {
+    let mut found = Findings::default();
     for name in &pair.reader.asserts.required {
         if found.len() == DIFFERENCES_MAX {
             break;
@@ -384,7 +379,7 @@ fn required(pair: &GoalPair<'_>, written: &[PropertyRules<'_>]) -> FoundDifferen
              make it optional, or give it a default",
             quoted(name)
         );
-        found.add(FoundDifferences::one(&path_of(pair, name), rule, words));
+        found.add(Findings::one(&path_of(pair, name), rule, words));
     }
     found
 }

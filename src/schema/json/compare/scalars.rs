@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use serde_json::{Number, Value, json};
 
 use super::Comparison;
-use super::goal::{FoundDifferences, GaveUp, GoalPair, GoalResult};
+use super::goal::{Findings, GaveUp, GoalPair, GoalResult};
 use crate::json::graph::{Asserts, Bound, Id, SIZES};
 use crate::json::kinds::Kinds;
 use crate::json::limits::PAIR_STEPS;
@@ -35,7 +35,7 @@ impl<'a> Comparison<'a> {
     pub(super) fn listed_values(
         &mut self,
         pair: &GoalPair<'a>,
-    ) -> Result<Option<FoundDifferences>, GaveUp> {
+    ) -> Result<Option<Findings>, GaveUp> {
         let has_few_values = pair.goal.kinds - Kinds::NULL - Kinds::BOOLEAN == Kinds::NONE;
         let values: Vec<Value> =
             match pair.writers.iter().find_map(|writer| writer.asserts.values.as_ref()) {
@@ -45,7 +45,7 @@ impl<'a> Comparison<'a> {
                 }
                 None => return Ok(None),
             };
-        let mut found = FoundDifferences::default();
+        let mut found = Findings::default();
         'values: for mut value in values {
             let text = key(&value);
             self.budget.pay(PAIR_STEPS as usize + text.len())?;
@@ -63,7 +63,7 @@ impl<'a> Comparison<'a> {
                 "the writer's schema allows the value {}, but the reader's doesn't: allow it there",
                 short(&text)
             );
-            found.add(FoundDifferences::one(&pair.reader.path, "ENUM_ARRAY_NARROWED", words));
+            found.add(Findings::one(&pair.reader.path, "ENUM_ARRAY_NARROWED", words));
         }
         Ok(Some(found))
     }
@@ -86,7 +86,7 @@ impl<'a> Comparison<'a> {
     pub(super) fn scalars(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let mut found = types(pair);
         if pair.reader.asserts.values.is_some() && pair.has(Kinds::ALL) {
-            found.add(FoundDifferences::one(
+            found.add(Findings::one(
                 &pair.reader.path,
                 "ENUM_ADDED",
                 "the reader's schema allows only the values of its enum or const, but the \
@@ -109,18 +109,18 @@ impl<'a> Comparison<'a> {
 
     fn multiple_of(&mut self, pair: &GoalPair<'a>) -> GoalResult {
         let Some(factor) = &pair.reader.asserts.multiple_of else {
-            return Ok(FoundDifferences::default());
+            return Ok(Findings::default());
         };
         let written = pair.writers.iter().filter_map(|writer| writer.asserts.multiple_of.clone());
         let of_integers = (!pair.goal.kinds.meets(Kinds::FRACTION)).then(|| Number::from(1));
         for step in written.clone().chain(of_integers) {
             if step == *factor {
-                return Ok(FoundDifferences::default());
+                return Ok(Findings::default());
             }
             self.budget.pay(DIVISION_STEPS)?;
             let multiples = jsonschema::options().offline().build(&json!({"multipleOf": factor}));
             if multiples.is_ok_and(|multiples| multiples.is_valid(&step.into())) {
-                return Ok(FoundDifferences::default());
+                return Ok(Findings::default());
             }
         }
         let rules = ["MULTIPLE_OF_ADDED", "MULTIPLE_OF_CHANGED"];
@@ -128,11 +128,11 @@ impl<'a> Comparison<'a> {
     }
 }
 
-fn types(pair: &GoalPair<'_>) -> FoundDifferences {
+fn types(pair: &GoalPair<'_>) -> Findings {
     let written = pair.goal.kinds;
     let read = pair.reader.asserts.types;
     if written - read == Kinds::NONE {
-        return FoundDifferences::default();
+        return Findings::default();
     }
     let words = format!(
         "the writer's schema allows {}, but the reader's allows {}: keep the type or add to it, or \
@@ -141,7 +141,7 @@ fn types(pair: &GoalPair<'_>) -> FoundDifferences {
         read.words()
     );
     let rule = if written.meets(read) { "TYPE_NARROWED" } else { "TYPE_CHANGED" };
-    FoundDifferences::one(&pair.reader.path, rule, words)
+    Findings::one(&pair.reader.path, rule, words)
 }
 
 fn bound(
@@ -149,11 +149,11 @@ fn bound(
     of: fn(&Asserts) -> &Option<Bound>,
     inward: Ordering,
     rules: [&'static str; 2],
-) -> FoundDifferences {
-    let Some(read) = of(&pair.reader.asserts) else { return FoundDifferences::default() };
+) -> Findings {
+    let Some(read) = of(&pair.reader.asserts) else { return Findings::default() };
     let mut written = pair.writers.iter().filter_map(|writer| of(&writer.asserts).as_ref());
     if written.clone().any(|written| written.is_within(read, inward)) {
-        return FoundDifferences::default();
+        return Findings::default();
     }
     let words = |bound: &Bound| {
         format!("{}{}", bound.limit, if bound.is_exclusive { " (exclusive)" } else { "" })
@@ -162,18 +162,18 @@ fn bound(
     stricter(pair, keyword, words(read), written.next().map(words), rules)
 }
 
-fn pattern(pair: &GoalPair<'_>) -> FoundDifferences {
-    let Some(read) = &pair.reader.asserts.pattern else { return FoundDifferences::default() };
+fn pattern(pair: &GoalPair<'_>) -> Findings {
+    let Some(read) = &pair.reader.asserts.pattern else { return Findings::default() };
     let mut written = pair.writers.iter().filter_map(|writer| writer.asserts.pattern.as_deref());
     if written.clone().any(|written| written == read) {
-        return FoundDifferences::default();
+        return Findings::default();
     }
     let rules = ["PATTERN_ADDED", "PATTERN_CHANGED"];
     stricter(pair, "pattern", quoted(read), written.next().map(quoted), rules)
 }
 
-fn sizes(pair: &GoalPair<'_>) -> FoundDifferences {
-    let mut found = FoundDifferences::default();
+fn sizes(pair: &GoalPair<'_>) -> Findings {
+    let mut found = Findings::default();
     for (at, (min_keyword, max_keyword, kind)) in SIZES.into_iter().enumerate() {
         if !pair.has(kind) {
             continue;
@@ -200,7 +200,7 @@ fn stricter(
     read: impl std::fmt::Display,
     written: Option<impl std::fmt::Display>,
     [added, changed]: [&'static str; 2],
-) -> FoundDifferences {
+) -> Findings {
     let (rule, rest) = match written {
         Some(written) => (changed, format!("{written}: keep the writer's value, or remove it")),
         None => (added, "none: remove it".into()),
@@ -209,5 +209,5 @@ fn stricter(
         "the reader's {keyword} of {read} may refuse what was written, since the writer's schema \
          has {rest}"
     );
-    FoundDifferences::one(&below(&pair.reader.path, keyword), rule, words)
+    Findings::one(&below(&pair.reader.path, keyword), rule, words)
 }

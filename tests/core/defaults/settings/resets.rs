@@ -1,6 +1,6 @@
 //! Tests of the old request AlterConfigs, which resets the settings that it doesn't name.
 
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_testkit::admin::{On, replace};
 use hutong_testkit::requests::create_topic;
@@ -145,7 +145,7 @@ fn the_records_on_another_shard_are_looked_at() {
 #[test]
 fn the_records_on_another_node_are_looked_at_and_its_silence_allows_nothing() {
     let cluster = &mut Cluster::start(3);
-    cluster.change(0, LayoutChange::AddGroups { count: 3, copies: 1 }).expect("they are added");
+    cluster.change(0, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");
     let holder = refuses_from_afar(cluster, 1);
     cluster.kill(holder);
     cluster.run_ms(3000);

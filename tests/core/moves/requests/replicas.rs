@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 
 use super::*;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::replica_fields::{REASSIGNMENT_TAG, factor_while_reassigned};
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::requests::{describe_partitions, metadata};
@@ -78,7 +78,7 @@ fn stuck_removal() -> (Cluster, i32) {
     place_on(&mut cluster, &[2000]);
     let group = cluster.group_of(MOVED);
     [0, 1].into_iter().for_each(|node| cluster.stall_group(node, Some(group)));
-    cluster.change(0, LayoutChange::Remove { node: NodeId(2) }).expect("it may leave");
+    cluster.change(0, Change::Remove { node: NodeId(2) }).expect("it may leave");
     cluster.run_ms(3000);
     let heir = cluster.catalog().layout().holders(group)[0].0 as i32 * 1000;
     (cluster, heir)

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::DeleteTopicsRequest;
 
 use hutong_core::shard::input::DiskSpace;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::trash_fields::{Deletion, TopicFate};
 use hutong_protocol::model::ids::NodeId;
@@ -204,14 +204,13 @@ fn producers_of_other_topics_see_no_error_when_the_trash_fills_the_disk() {
 #[test]
 fn the_removal_of_a_dead_node_names_the_purge_if_only_the_trash_holds_it_back() {
     let cluster = &mut Cluster::start(3);
-    cluster.change(0, LayoutChange::AddGroups { count: 3, copies: 1 }).expect("they are added");
+    cluster.change(0, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");
     assert_eq!(cluster.call(0, 7, &create_topic("single", 3, 1, &[])).topics[0].error_code, 0);
     cluster.run_ms(2000);
     cluster.stop(2);
     cluster.run_ms(1500);
     let id = delete(cluster, "single");
-    let remove =
-        |cluster: &mut Cluster| cluster.change(0, LayoutChange::Remove { node: NodeId(2) });
+    let remove = |cluster: &mut Cluster| cluster.change(0, Change::Remove { node: NodeId(2) });
     let refused = remove(cluster).unwrap_err();
     assert!(refused.contains("in the trash (single), so run 'hutong topic purge'"), "{refused}");
     assert_eq!(fate_of(cluster, &purge_request(id)), Ok(Some(TopicFate::Gone)));

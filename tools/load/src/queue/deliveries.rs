@@ -20,7 +20,7 @@ use crate::topic::Topic;
 use hutong_client::cluster::topic as topic_name;
 use hutong_client::connection::{Connection, check};
 use hutong_client::login::LoginArgs;
-use hutong_client::records::leaders::PartitionLeaders;
+use hutong_client::records::leaders::Leaders;
 use hutong_client::records::{FetchOptions, fetch};
 use hutong_protocol::kafka::queue_headers::DELIVER_AT;
 use hutong_protocol::kafka::record_batch::{BatchProducer, NewRecord, build_full_batch};
@@ -121,7 +121,7 @@ fn measure(
 
 fn leader(topic: &Topic) -> Result<Connection> {
     let mut cluster = topic.reach()?;
-    let leader = PartitionLeaders::ask(&mut cluster, &topic.name, false)?.of(0)?;
+    let leader = Leaders::ask(&mut cluster, &topic.name, false)?.of(0)?;
     cluster.dialer(leader)?.open()
 }
 

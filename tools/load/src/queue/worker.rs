@@ -9,7 +9,7 @@ use crate::topic::{RETRY_PAUSE, Topic};
 use hutong_client::cluster::Cluster;
 use hutong_client::queue::member::QueueConsumer;
 use hutong_client::queue::session::ShareSession;
-use hutong_client::records::leaders::PartitionLeaders;
+use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::is_final;
 use hutong_protocol::kafka::share::Verdict;
 
@@ -85,7 +85,7 @@ impl Work<'_> {
         member.keep_up(cluster)?;
         let (id, own) = member.assigned.clone();
         let partition = *own.get(turn % own.len().max(1)).context("no partition is assigned")?;
-        let leader = PartitionLeaders::ask(cluster, &self.topic.name, false)?.of(partition)?;
+        let leader = Leaders::ask(cluster, &self.topic.name, false)?.of(partition)?;
         let mut session =
             ShareSession::new(cluster.dialer(leader)?.open()?, member.group, &member.id);
         let size = (self.fetch_records, FETCH_BYTES);

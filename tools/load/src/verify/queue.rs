@@ -23,7 +23,7 @@ use crate::topic::{RETRY_PAUSE, Topic, patiently};
 use hutong_client::cluster::topic as topic_name;
 use hutong_client::connection::check;
 use hutong_client::queue::describe::{alter_starts, queues};
-use hutong_client::records::leaders::PartitionLeaders;
+use hutong_client::records::leaders::Leaders;
 use hutong_client::records::{FetchOptions, fetch};
 use hutong_client::settings::Of;
 use hutong_protocol::kafka::queue_headers::of_letter;
@@ -229,7 +229,7 @@ fn drain(topic: &Topic, group: &str, partitions: usize, patience: Duration) -> R
 fn read_letters(letters: &Topic) -> Result<Vec<(i32, i64)>> {
     let cluster = &mut letters.reach()?;
     let mut found = Vec::new();
-    let leaders = PartitionLeaders::ask(cluster, &letters.name, false)?;
+    let leaders = Leaders::ask(cluster, &letters.name, false)?;
     let options = FetchOptions {
         wait: Duration::ZERO,
         bytes: 1 << 20,

@@ -7,7 +7,7 @@ use crate::base::ids::PartitionId;
 use crate::base::peer_frames::{REJECT_AT, TYPE_AT, frames, request};
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::peers::wire::Request;
-use hutong_core::transactions::{Envelope, TransactionMessage};
+use hutong_core::transactions::{Envelope, Message};
 use hutong_protocol::duplex;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
@@ -345,11 +345,10 @@ pub fn owned(lie: Lie, last: &mut Vec<PartitionId>, owns: Vec<PartitionId>) -> V
 /// `to`.
 pub fn confirm_unwritten(to: RaftGroupId, messages: &[u8]) -> Option<ShardMessage> {
     let sent = Envelope::decode_all(messages).next()?.ok()?;
-    let TransactionMessage::Outcome { number, .. } = sent.message else { return None };
+    let Message::Outcome { number, .. } = sent.message else { return None };
     let group = sent.from;
     let mut messages = Vec::new();
-    Envelope { from: to, message: TransactionMessage::Confirm { number }, ..sent }
-        .encode(&mut messages);
+    Envelope { from: to, message: Message::Confirm { number }, ..sent }.encode(&mut messages);
     Some(ShardMessage::Transactions { group, messages: messages.into() })
 }
 

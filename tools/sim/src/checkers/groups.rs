@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::base::{PartitionId, name};
 use crate::kafka::{BOTH, Speaker};
 use hutong_core::coordinator::modern::ModernState;
-use hutong_core::coordinator::{GroupStore, StoredGroup};
+use hutong_core::coordinator::{Store, StoredGroup};
 
 /// The name of a group, and a partition.
 type GroupPartition = (String, PartitionId);
@@ -241,7 +241,7 @@ impl Groups {
     /// If a group with offsets is missing.
     pub fn kept(
         &mut self,
-        store: &GroupStore,
+        store: &Store,
         is_kept: impl Fn(&str) -> bool,
         now: u64,
     ) -> Result<(), String> {

@@ -24,7 +24,7 @@ use crate::machine::Replica;
 use hutong_core::dense::Block;
 use hutong_core::metadata::Move;
 use hutong_core::packs::record::decode_index;
-use hutong_core::packs::{ObjectName, PackRecord};
+use hutong_core::packs::{Name, PackRecord};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 
@@ -35,10 +35,10 @@ const CLOCK_SLACK_MS_MAX: i64 = 100_000;
 /// The objects in the bucket, and what the journals say of them.
 #[derive(Debug, Default)]
 pub struct Packs {
-    pub objects: BTreeMap<ObjectName, Bytes>,
+    pub objects: BTreeMap<Name, Bytes>,
     /// The objects that clusters restored from a backup still need.
-    pub of_twins: BTreeSet<ObjectName>,
-    sent: BTreeSet<ObjectName>,
+    pub of_twins: BTreeSet<Name>,
+    sent: BTreeSet<Name>,
     groups: BTreeMap<RaftGroupId, BTreeMap<u32, LiveObject>>,
     ends: BTreeMap<PartitionKey, (RaftGroupId, Offset)>,
     /// The offset up to which each partition was in the bucket, by the time at which that was
@@ -52,7 +52,7 @@ pub struct Packs {
 /// A pack or an index that the committed journal still refers to. An index has no blocks.
 #[derive(Debug)]
 struct LiveObject {
-    name: ObjectName,
+    name: Name,
     written: Vec<(PartitionKey, Block)>,
     /// The blocks of this pack that a new leader would learn of, from the journal or from the index
     /// with the number `index`.
@@ -88,12 +88,12 @@ impl Packs {
     }
 
     /// Records that a node begins an upload, and fails if that name was used before.
-    pub fn sends(&mut self, name: ObjectName) -> Result<(), String> {
+    pub fn sends(&mut self, name: Name) -> Result<(), String> {
         self.sent.insert(name).then_some(()).ok_or_else(|| format!("packs: {name} is sent twice"))
     }
 
     /// Deletes an object for the garbage collector, and fails if the object is still live.
-    pub fn delete(&mut self, name: ObjectName) -> Result<(), String> {
+    pub fn delete(&mut self, name: Name) -> Result<(), String> {
         self.objects.remove(&name);
         match self.of(name.group).any(|object| object.name == name) {
             true => Err(format!("packs: {name} is collected while it counts")),
@@ -103,7 +103,7 @@ impl Packs {
     }
 
     /// The last offset of each block that only lost packs have.
-    pub fn only_in(&self, lost: &BTreeSet<ObjectName>) -> Vec<(RaftGroupId, PartitionKey, Offset)> {
+    pub fn only_in(&self, lost: &BTreeSet<Name>) -> Vec<(RaftGroupId, PartitionKey, Offset)> {
         let mut found = Vec::new();
         for &group in self.groups.keys() {
             let blocks = |is_lost| {
@@ -127,7 +127,7 @@ impl Packs {
         self.groups.get(&group).into_iter().flat_map(BTreeMap::values)
     }
 
-    fn add(&mut self, name: ObjectName, blocks: &[(PartitionKey, Block)]) -> Result<Bytes, String> {
+    fn add(&mut self, name: Name, blocks: &[(PartitionKey, Block)]) -> Result<Bytes, String> {
         let new = LiveObject { name, written: blocks.into(), listed: blocks.into(), index: None };
         if self.groups.entry(name.group).or_default().insert(name.number, new).is_some() {
             return Err(format!("the number of {name} counts twice"));

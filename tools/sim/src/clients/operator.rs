@@ -8,7 +8,7 @@ use crate::machine::access::FIRST_LISTENER;
 use crate::world::World;
 use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::peers::wire::Request;
-use hutong_core::shard::peers::wire::admin_call::{AdminCall, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::{AdminCall, Change};
 use hutong_protocol::duplex::{FrameKind, Serial, put};
 use hutong_protocol::security::names::TlsPeer;
 
@@ -52,7 +52,7 @@ impl Behaviour for Operator {
         };
         let Some(id) = link.connection else { return again };
         self.waiting_since = Some(world.now);
-        if let AdminCall::Change(LayoutChange::Add { node, .. }) = &call {
+        if let AdminCall::Change(Change::Add { node, .. }) = &call {
             world.prepare(node.0 as usize);
         }
         world.trace.event(world.now, &[21, id], || format!("{place:?} is asked for {call:?}"));

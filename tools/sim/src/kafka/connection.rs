@@ -12,7 +12,7 @@ use crate::kafka::groups::{OwnedPartitions, Speaker};
 use crate::kafka::shares::{Delivery, ShareAsk};
 use crate::kafka::transactions::{Answer, Question};
 use crate::kafka::wire::{FetchedPart, LastRead, SentBatch};
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::frame::next_frame;
 
@@ -91,7 +91,7 @@ pub enum What {
     Subscribe,
     Share(Box<ShareAsk>),
     /// Adds or removes nodes or groups.
-    Change(LayoutChange),
+    Change(Change),
     /// Raises the cluster to the newest level.
     Raise,
     DeleteRecords {

@@ -14,7 +14,7 @@ use crate::world::World;
 use crate::world::lost_bucket::LostBucket;
 use crate::world::shelf::Shelf;
 use crate::world::succession::MadeBackup;
-use hutong_core::packs::ObjectName;
+use hutong_core::packs::Name;
 use hutong_core::packs::claims::{LiveObjects, Objects};
 use hutong_core::packs::record::{decode_index, encode_index};
 use hutong_core::shard::boundary::bucket::{
@@ -51,7 +51,7 @@ struct InFlight {
 pub struct Bucket {
     last_number: u64,
     requests: BTreeMap<u64, InFlight>,
-    landing: BTreeMap<u64, (ObjectName, Bytes)>,
+    landing: BTreeMap<u64, (Name, Bytes)>,
     /// When each node's outage ends.
     away_until: BTreeMap<usize, u64>,
     /// When each node last got wrong bytes, or asked for an object that was collected.
@@ -60,7 +60,7 @@ pub struct Bucket {
     pub(super) backups: Vec<MadeBackup>,
     pub(super) lost: Option<LostBucket>,
     /// Objects that somebody has removed. They are put back when the faults stop.
-    pub(super) removed: BTreeSet<ObjectName>,
+    pub(super) removed: BTreeSet<Name>,
 }
 
 impl World {
@@ -91,7 +91,7 @@ impl World {
         self.bucket.last_number = number;
         if let BucketRequest::Put { name, bytes } = &request {
             let token = if self.lie == Lie::NamesWithoutToken { 0 } else { name.token };
-            self.checks.packs.sends(ObjectName { token, ..*name })?;
+            self.checks.packs.sends(Name { token, ..*name })?;
             let bytes = self.bend_upload(place.node, *name, bytes);
             let is_late = self.lie == Lie::ConfirmsPutEarly || fails && self.random.chance(30);
             if is_late || !fails || self.random.chance(50) {
@@ -106,7 +106,7 @@ impl World {
         Ok(())
     }
 
-    fn bend_upload(&mut self, node: usize, name: ObjectName, bytes: &Bytes) -> Bytes {
+    fn bend_upload(&mut self, node: usize, name: Name, bytes: &Bytes) -> Bytes {
         if self.lie == Lie::FreesBeforeAdded {
             self.hosts[node].disk.dense.files.retain(|(group, _), _| *group != name.group);
             self.hosts[node].unchecked.insert(name.group);
@@ -191,12 +191,7 @@ impl World {
         self.input(place, Input::Bucket(Box::new(event)));
     }
 
-    fn download(
-        &mut self,
-        node: usize,
-        name: ObjectName,
-        at: [u64; 2],
-    ) -> Result<Bytes, ObjectFailure> {
+    fn download(&mut self, node: usize, name: Name, at: [u64; 2]) -> Result<Bytes, ObjectFailure> {
         let is_spoiled = self.tiers().spoils && self.has_bucket_fault();
         let is_removed = self.is_loaded() && self.bucket.removed.contains(&name);
         let object = self.checks.packs.objects.get(&name).filter(|_| !is_removed);

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use crate::base::SECOND;
 use crate::machine::replicas;
 use crate::world::World;
-use hutong_core::packs::ObjectName;
+use hutong_core::packs::Name;
 use hutong_core::shard::boundary::bucket::BucketState;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
@@ -27,7 +27,7 @@ struct HeldRecord {
 /// The loss of a run's bucket.
 #[derive(Debug, Default)]
 pub struct LostBucket {
-    objects: BTreeSet<ObjectName>,
+    objects: BTreeSet<Name>,
     /// The time at which the simulated operator runs `bucket adopt`.
     pub adopted_at: u64,
     /// The nodes that have noticed the loss.

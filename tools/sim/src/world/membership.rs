@@ -13,7 +13,7 @@ use crate::world::World;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::{GroupState, NodeState};
 use hutong_core::metadata::{Catalog, Layout};
-use hutong_core::shard::peers::wire::admin_call::{self, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::{self, Change};
 use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
@@ -49,7 +49,7 @@ const PASSING: [&str; 8] = [
 #[derive(Debug, Default)]
 pub struct Operations {
     /// Changes that were acknowledged.
-    made: Vec<LayoutChange>,
+    made: Vec<Change>,
     /// When the last request to remove a node was sent.
     removed_at: Option<u64>,
 }
@@ -70,7 +70,7 @@ fn groups_in(layout: &Layout) -> impl Iterator<Item = RaftGroupId> {
 }
 
 /// The layout after a change, if all nodes are reachable.
-fn made_to(change: &LayoutChange, layout: &Layout) -> Result<Layout, AdminRefusal> {
+fn made_to(change: &Change, layout: &Layout) -> Result<Layout, AdminRefusal> {
     change.made_to(layout, |_| true, |_| GroupState::default(), Loads::NONE)
 }
 
@@ -82,25 +82,25 @@ fn takers(from: &Layout, to: &Layout) -> BTreeSet<NodeId> {
 }
 
 /// Whether this change led from one layout to the other.
-fn is_made(change: &LayoutChange, from: &Layout, to: &Layout) -> bool {
+fn is_made(change: &Change, from: &Layout, to: &Layout) -> bool {
     match change {
         // Which nodes take over the removed node's groups depends on the nodes that were reachable
         // at that time.
-        LayoutChange::Remove { node } => {
+        Change::Remove { node } => {
             let leaves = |layout: &Layout| layout.leaving().any(|id| id == *node);
             let gives_up = from.group_ids().any(|id| to.is_given_up(id) && !from.is_given_up(id));
             leaves(to) && (!leaves(from) || gives_up)
         }
-        LayoutChange::CancelRemoval { node } => {
+        Change::CancelRemoval { node } => {
             from.leaving().any(|id| id == *node) && to.is_member(*node)
         }
         // The same applies to the nodes that get new groups.
-        LayoutChange::AddGroups { count, .. } => {
+        Change::AddGroups { count, .. } => {
             from.nodes == to.nodes && to.groups.len() == from.groups.len() + *count as usize
         }
         // The groups that move to a new node, or get another leader, depend on their loads at that
         // time. Only an added node may get replicas.
-        LayoutChange::Add { node, .. } | LayoutChange::Drain { node, .. } => {
+        Change::Add { node, .. } | Change::Drain { node, .. } => {
             let copies = |layout: &Layout| {
                 Vec::from_iter(layout.groups.iter().map(|place| place.nodes.len()))
             };
@@ -165,14 +165,11 @@ impl World {
     }
 
     /// The operator's next change. After the faults have stopped, only necessary changes are made.
-    pub fn next_change(&mut self) -> Option<LayoutChange> {
+    pub fn next_change(&mut self) -> Option<Change> {
         let layout = self.layout().clone();
         let spare = (0..self.hosts.len()).find(|node| !self.has_belonged(*node)).map(id);
-        let add = |node: NodeId| LayoutChange::Add {
-            node,
-            host: format!("node-{node}"),
-            port: BASE_PORT,
-        };
+        let add =
+            |node: NodeId| Change::Add { node, host: format!("node-{node}"), port: BASE_PORT };
         if let Some(node) = self.lost_node() {
             return match spare.filter(|_| layout.count_members() <= self.plan.nodes) {
                 Some(spare) if self.random.chance(80) => Some(add(spare)),
@@ -182,7 +179,7 @@ impl World {
         let leaving = self.leaving_nodes();
         let gone = leaving.iter().copied().find(|node| self.may_be_forgotten(*node));
         if let Some(node) = gone.filter(|_| !self.is_loaded() || self.random.chance(5)) {
-            return Some(LayoutChange::Forget { node });
+            return Some(Change::Forget { node });
         }
         if !self.is_loaded() {
             // A cluster that gets racks by an upgrade, or loses a node while others are down, says
@@ -213,16 +210,14 @@ impl World {
             3..5 if layout.count_members() > MEMBERS_MIN => {
                 member.filter(|node| !self.strands(*node)).map(|node| self.remove(node))
             }
-            5..7 if draining.is_empty() => {
-                Some(LayoutChange::Drain { node: member?, drains: true })
-            }
-            5..7 => Some(LayoutChange::Drain { node: drained?, drains: false }),
+            5..7 if draining.is_empty() => Some(Change::Drain { node: member?, drains: true }),
+            5..7 => Some(Change::Drain { node: drained?, drains: false }),
             7..9 => {
                 let group = RaftGroupId(self.random.below(layout.groups.len() as u64) as u32);
-                Some(LayoutChange::Transfer { group, to: member? })
+                Some(Change::Transfer { group, to: member? })
             }
             9 if layout.groups.len() < GROUPS_MAX => {
-                Some(LayoutChange::AddGroups { count: 1, copies: 0 })
+                Some(Change::AddGroups { count: 1, copies: 0 })
             }
             10 => self.balance(Loads::default()),
             11 => self.balance_by_loads(),
@@ -232,14 +227,14 @@ impl World {
 
     /// A request of an operator about an unfinished removal. It is for the cluster to refuse what
     /// isn't safe.
-    fn impatient_change(&mut self, node: NodeId) -> LayoutChange {
+    fn impatient_change(&mut self, node: NodeId) -> Change {
         let is_newest = self.checks.consensus.level() == FeatureLevel::NEWEST;
         match self.random.below(10) {
             0 if is_newest && !self.hosts[node.0 as usize].is_used_up => {
-                LayoutChange::CancelRemoval { node }
+                Change::CancelRemoval { node }
             }
             0..3 => self.remove(node),
-            _ => LayoutChange::Forget { node },
+            _ => Change::Forget { node },
         }
     }
 
@@ -280,7 +275,7 @@ impl World {
 
     /// A balance by the loads that the leader of group 0 knows. The older release knows nothing of
     /// pins and disks.
-    fn balance_by_loads(&self) -> Option<LayoutChange> {
+    fn balance_by_loads(&self) -> Option<Change> {
         let leader = self.serving(CATALOG_GROUP)?.log.replica.node();
         let shard = &self.hosts[leader.0 as usize].running().next()?.shard;
         self.balance(match shard.catalog().level() == FeatureLevel::NEWEST {
@@ -290,14 +285,14 @@ impl World {
     }
 
     /// A balance by these loads. The command begins as a client, so it needs the floor.
-    fn balance(&self, loads: Loads) -> Option<LayoutChange> {
-        let change = LayoutChange::BalanceLoads { epoch: self.layout().epoch, loads };
+    fn balance(&self, loads: Loads) -> Option<Change> {
+        let change = Change::BalanceLoads { epoch: self.layout().epoch, loads };
         (self.checks.consensus.level() >= FeatureLevel::FLOOR).then_some(change)
     }
 
-    fn remove(&mut self, node: NodeId) -> LayoutChange {
+    fn remove(&mut self, node: NodeId) -> Change {
         self.operations.removed_at = Some(self.now);
-        LayoutChange::Remove { node }
+        Change::Remove { node }
     }
 
     /// Whether no known group has this node as a member any more. After the faults have stopped,
@@ -392,7 +387,7 @@ impl World {
     pub fn changed(
         &mut self,
         node: usize,
-        change: &LayoutChange,
+        change: &Change,
         frame: &Bytes,
     ) -> Result<Reply, String> {
         let answer = admin_call::answer(frame.get(4..).unwrap_or_default());

@@ -8,7 +8,7 @@ use crate::base::MS;
 use hutong_core::packs::adoption::{Backups, KeptRecords};
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
 use hutong_core::packs::claims::{ClaimReading, Claims, Halt, LiveObjects, Objects};
-use hutong_core::packs::{ObjectName, collector};
+use hutong_core::packs::{Name, collector};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Chain;
 
@@ -26,7 +26,7 @@ pub struct BackupFiles {
 pub struct Shelf {
     pub claims: Vec<(ClaimName, LiveObjects)>,
     /// Garbage that a slow collector has found, and will delete at any later time.
-    pub doomed: BTreeSet<ObjectName>,
+    pub doomed: BTreeSet<Name>,
     /// The contents of each backup, by the backup's name.
     pub files: BTreeMap<String, BackupFiles>,
     /// The name of a claim that can't be read.
@@ -87,7 +87,7 @@ impl Claims for Shelf {
     }
 
     fn delete(&mut self, object: &str) -> Result<(), Halt> {
-        match ObjectName::parse(object) {
+        match Name::parse(object) {
             Some(name) => _ = self.doomed.insert(name),
             None => self.claims.retain(|(name, _)| name.object() != object),
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{Cluster, MILLISECOND};
-use hutong_core::packs::ObjectName;
+use hutong_core::packs::Name;
 use hutong_core::packs::claims::Held;
 use hutong_core::shard::boundary::bucket::{
     BucketEvent, BucketRequest, BucketState, ObjectFailure,
@@ -15,21 +15,21 @@ use hutong_core::shard::input::Input;
 /// Objects, and the requests for them so far.
 #[derive(Debug, Default)]
 pub struct Bucket {
-    pub objects: BTreeMap<ObjectName, Bytes>,
+    pub objects: BTreeMap<Name, Bytes>,
     /// The objects in which a thorough check finds damage.
-    pub rotten: BTreeSet<ObjectName>,
+    pub rotten: BTreeSet<Name>,
     /// Whether all requests fail.
     pub is_away: bool,
     /// How long an answer takes. A PUT has its effect at once.
     pub delay_ms: u64,
-    pub puts: Vec<ObjectName>,
+    pub puts: Vec<Name>,
     /// The node of each GET, with the bytes that it got.
     pub gets: Vec<(usize, usize)>,
     pub checks: usize,
 }
 
 impl Bucket {
-    fn get(&mut self, node: usize, name: ObjectName, at: [u64; 2]) -> Result<Bytes, ObjectFailure> {
+    fn get(&mut self, node: usize, name: Name, at: [u64; 2]) -> Result<Bytes, ObjectFailure> {
         let found = self.answers().and(self.objects.get(&name).ok_or(ObjectFailure::Missing));
         let found = found.map(|all| {
             let [start, end] = at.map(|at| at.min(all.len() as u64) as usize);

@@ -10,7 +10,7 @@ use hutong_core::shard::output::ResponseSlice;
 use hutong_core::shard::peers::hello::{Hello, hello_answer};
 use hutong_core::shard::peers::kinds::RequestKind;
 use hutong_core::shard::peers::wire::Request;
-use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, LayoutChange};
+use hutong_core::shard::peers::wire::admin_call::{self, AdminCall, Change};
 use hutong_protocol::duplex::{FrameKind, Frames, Serial, put};
 use hutong_protocol::kafka::frame::next_frame;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
@@ -57,7 +57,7 @@ fn without_clocks(bytes: &[u8]) -> Bytes {
 
 impl Cluster {
     /// Asks a node for a change of the cluster.
-    pub fn change(&mut self, node: usize, change: LayoutChange) -> Result<(), String> {
+    pub fn change(&mut self, node: usize, change: Change) -> Result<(), String> {
         self.admin_call(node, &AdminCall::Change(change))
     }
 

@@ -2,7 +2,7 @@
 
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::wire::admin_call::LayoutChange;
+use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 use super::layouts::{ALL, Partition};
@@ -67,8 +67,7 @@ impl Cluster {
 
     /// Makes a node the leader of a partition's group.
     pub fn hand_over(&mut self, partition: Partition, to: usize) {
-        let change =
-            LayoutChange::Transfer { group: self.group_of(partition), to: NodeId(to as u32) };
+        let change = Change::Transfer { group: self.group_of(partition), to: NodeId(to as u32) };
         self.change(to, change).expect("it may lead");
         self.until(10_000, |cluster| cluster.leader_of(partition) == to);
     }

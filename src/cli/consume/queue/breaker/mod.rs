@@ -75,7 +75,7 @@ pub enum Turn {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ProbeStage {
+enum Stage {
     /// The job may run from this time on, as soon as the circuit breaker allows it.
     Due(Instant),
     /// The job's current try began at this time.
@@ -90,7 +90,7 @@ enum ProbeStage {
 #[derive(Debug)]
 struct LockedJob {
     delivery: Delivery,
-    stage: ProbeStage,
+    stage: Stage,
     tries: u32,
     /// How many attempts of the job got no answer from the endpoint while no other job failed.
     unanswered: u32,
@@ -103,18 +103,18 @@ struct LockedJob {
 
 impl LockedJob {
     fn is_running(&self) -> bool {
-        matches!(self.stage, ProbeStage::Running(_))
+        matches!(self.stage, Stage::Running(_))
     }
 
     fn is_due(&self, now: Instant) -> bool {
-        matches!(self.stage, ProbeStage::Due(at) if at <= now)
+        matches!(self.stage, Stage::Due(at) if at <= now)
     }
 
     fn is_aside(&self, now: Instant) -> bool {
         match self.stage {
-            ProbeStage::Due(at) => self.steps_aside && now < at,
-            ProbeStage::InDoubt(_) => true,
-            ProbeStage::Running(_) | ProbeStage::Released => false,
+            Stage::Due(at) => self.steps_aside && now < at,
+            Stage::InDoubt(_) => true,
+            Stage::Running(_) | Stage::Released => false,
         }
     }
 }
@@ -184,7 +184,7 @@ impl Breaker {
 
     /// How long jobs have waited for the endpoint without any success.
     pub fn outage(&self, now: Instant) -> Duration {
-        let waits = |job: &LockedJob| job.tries > 0 && matches!(job.stage, ProbeStage::Due(_));
+        let waits = |job: &LockedJob| job.tries > 0 && matches!(job.stage, Stage::Due(_));
         let lasts = self.is_open() || self.is_port_down || self.jobs.values().any(waits);
         match self.waiting_since {
             Some(since) if lasts => now - since,
@@ -210,7 +210,7 @@ impl Breaker {
     /// Adds a newly fetched job, which is due at once.
     pub fn add(&mut self, id: u64, delivery: Delivery, now: Instant) {
         let is_alone = self.needs_to_be_alone(delivery);
-        let stage = ProbeStage::Due(now);
+        let stage = Stage::Due(now);
         let job =
             LockedJob { delivery, stage, tries: 0, unanswered: 0, steps_aside: false, is_alone };
         self.jobs.insert(id, job);
@@ -278,11 +278,11 @@ impl Breaker {
     pub fn turn(&mut self, id: u64, now: Instant) -> Turn {
         let job = &self.jobs[&id];
         match job.stage {
-            ProbeStage::Released => return Turn::Release,
-            ProbeStage::InDoubt(since) if self.is_doubt_over(job, since, now) => {
+            Stage::Released => return Turn::Release,
+            Stage::InDoubt(since) if self.is_doubt_over(job, since, now) => {
                 return Turn::Release;
             }
-            ProbeStage::Due(at) if at <= now && self.may_run(id, now) => {}
+            Stage::Due(at) if at <= now && self.may_run(id, now) => {}
             _ => return Turn::Wait,
         }
         let job = self.jobs.get_mut(&id).expect("it was just seen");
@@ -291,7 +291,7 @@ impl Breaker {
             open.next_probe = now + pause;
             open.wants_new = job.tries > 0;
         }
-        job.stage = ProbeStage::Running(now);
+        job.stage = Stage::Running(now);
         job.tries += 1;
         Turn::Run
     }
@@ -322,7 +322,7 @@ impl Breaker {
         // running since before that failure: the running job was not affected by it.
         let failed_at = self.evidence.failed_at(job.delivery.record);
         self.jobs.values().all(|other| match other.stage {
-            ProbeStage::Running(began) => !other.is_alone && failed_at.is_some_and(|at| began < at),
+            Stage::Running(began) => !other.is_alone && failed_at.is_some_and(|at| began < at),
             _ => true,
         })
     }
@@ -334,7 +334,7 @@ impl Breaker {
             return None;
         }
         let due = self.jobs.iter().filter_map(|(id, job)| match job.stage {
-            ProbeStage::Due(at) if at <= now => {
+            Stage::Due(at) if at <= now => {
                 Some(ProbeRank { was_tried: job.tries > 0, due: at, id: *id })
             }
             _ => None,
@@ -346,8 +346,7 @@ impl Breaker {
     /// Updates the breaker with the outcome of a job's try.
     pub fn on_outcome(&mut self, id: u64, outcome: &JobOutcome, now: Instant) {
         let job = self.jobs.get_mut(&id).expect("it runs");
-        let ProbeStage::Running(began) = std::mem::replace(&mut job.stage, ProbeStage::Released)
-        else {
+        let Stage::Running(began) = std::mem::replace(&mut job.stage, Stage::Released) else {
             unreachable!("only a job that runs has an outcome")
         };
         let record = job.delivery.record;
@@ -408,9 +407,8 @@ impl Breaker {
         let next_probe = now + PROBE_PAUSE_MIN;
         self.open.get_or_insert(OpenBreaker { since: now, next_probe, wants_new: true });
         self.waiting_since.get_or_insert(now);
-        for job in self.jobs.values_mut().filter(|job| matches!(job.stage, ProbeStage::InDoubt(_)))
-        {
-            job.stage = ProbeStage::Due(now);
+        for job in self.jobs.values_mut().filter(|job| matches!(job.stage, Stage::InDoubt(_))) {
+            job.stage = Stage::Due(now);
             job.steps_aside = false;
         }
     }
@@ -437,16 +435,12 @@ impl Breaker {
         };
         if has_failed && (job.delivery.is_spare() || !is_open) {
             self.evidence.on_release(job.delivery.record);
-            job.stage = if job.delivery.is_spare() {
-                ProbeStage::Released
-            } else {
-                ProbeStage::InDoubt(now)
-            };
+            job.stage = if job.delivery.is_spare() { Stage::Released } else { Stage::InDoubt(now) };
             return;
         }
         let pause = (RETRY_PAUSE_MIN * (1 << (job.tries - 1).min(8))).min(PAUSE_MAX);
         let asked = outcome.retry_after.unwrap_or_default();
-        job.stage = ProbeStage::Due(now + pause.max(asked));
+        job.stage = Stage::Due(now + pause.max(asked));
         let may_be_at_fault =
             job.tries >= TRIES_IN_SLOT || (blame.is_own && outcome.ending.may_be_crash());
         job.steps_aside = outcome.ending != Ending::Unreached && asked < pause && may_be_at_fault;

@@ -34,7 +34,7 @@ use answer::EndpointAnswer;
 use connection::{CONNECT_TIMEOUT, EndpointConnection};
 use hutong_client::connection::dial;
 use hutong_client::records::retry::{RetryTimeout, TICK};
-use hutong_schema::wire::RecordPart;
+use hutong_schema::wire::Part;
 use hutong_tls::client::{ClientSettings, ClientTls};
 use hutong_tls::mistakes::is_mistake;
 use pool::ConnectionPool;
@@ -67,7 +67,7 @@ impl<'a> Post<'a> {
         let tls = url.has_tls().then(|| ClientTls::new(&settings)).transpose().map_err(|_| {
             anyhow!("this system trusts no CA: name the endpoint's CA with SSL_CERT_FILE")
         })?;
-        let is_json = args.json || args.decode.is_some_and(|parts| parts.has(RecordPart::Value));
+        let is_json = args.json || args.decode.is_some_and(|parts| parts.has(Part::Value));
         let usual = if is_json { "application/json" } else { "application/octet-stream" };
         let content_type = args.content_type.clone().unwrap_or(HeaderValue::from_static(usual));
         let timeout = args.job_timeout.unwrap_or(Duration::MAX);

@@ -196,7 +196,7 @@ impl ClassicWorld {
 
     fn apply(&mut self) {
         for batch in std::mem::take(&mut self.host.unapplied) {
-            let offsets = |store: &GroupStore| {
+            let offsets = |store: &Store| {
                 store.group(GROUP).map(|stored| stored.offsets.clone()).unwrap_or_default()
             };
             let before = offsets(&self.host.store);
@@ -208,14 +208,14 @@ impl ClassicWorld {
         }
     }
 
-    fn told(&mut self, number: usize, answer: ClassicAnswer) {
+    fn told(&mut self, number: usize, answer: Answer) {
         let client = &mut self.clients[number];
         match answer {
-            ClassicAnswer::Done => {}
-            ClassicAnswer::Heartbeat(_) | ClassicAnswer::Left(_) => {
+            Answer::Done => {}
+            Answer::Heartbeat(_) | Answer::Left(_) => {
                 unreachable!("nobody asked that")
             }
-            ClassicAnswer::Join(joined) => match joined.fault {
+            Answer::Join(joined) => match joined.fault {
                 None => {
                     client.member_id = joined.member_id;
                     client.generation = joined.generation;
@@ -224,13 +224,13 @@ impl ClassicWorld {
                     client.members = members.map(|member| member.id).collect();
                     client.phase = Phase::Joined;
                 }
-                Some(ClassicRefusal::MemberIdRequired) => {
+                Some(Fault::MemberIdRequired) => {
                     client.member_id = joined.member_id;
                     client.phase = Phase::Out;
                 }
                 Some(_) => self.reset(number),
             },
-            ClassicAnswer::Sync(Ok(synced)) => {
+            Answer::Sync(Ok(synced)) => {
                 client.owns = synced.assignment.to_vec();
                 client.phase = Phase::Stable;
                 let generation = client.generation;
@@ -241,9 +241,9 @@ impl ClassicWorld {
                     assert_eq!(*owner, name, "partition {partition} of generation {generation}");
                 }
             }
-            ClassicAnswer::Sync(Err(fault)) => {
+            Answer::Sync(Err(fault)) => {
                 self.clients[number].phase = Phase::Out;
-                if matches!(fault, ClassicRefusal::UnknownMember | ClassicRefusal::FencedInstance) {
+                if matches!(fault, Fault::UnknownMember | Fault::FencedInstance) {
                     self.reset(number);
                 }
             }

@@ -25,10 +25,7 @@ struct RoomRig {
 
 impl RoomRig {
     /// Sends a request, applies the resulting records, and returns the answer.
-    fn ask(
-        &mut self,
-        ask: impl FnOnce(&mut Coordinator, ClassicContext<'_>, &Env<'_>),
-    ) -> ClassicAnswer {
+    fn ask(&mut self, ask: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>)) -> Answer {
         self.host.with(ask);
         while let Some(batch) = self.host.coordinator.take_batch() {
             self.host.apply(&batch);
@@ -37,25 +34,25 @@ impl RoomRig {
         answer
     }
 
-    fn join(&mut self, group: &str, member_id: &str, metadata: &Bytes) -> Option<ClassicRefusal> {
+    fn join(&mut self, group: &str, member_id: &str, metadata: &Bytes) -> Option<Fault> {
         self.join_as(joining_to(group, member_id, metadata))
     }
 
-    fn join_as(&mut self, join: Join) -> Option<ClassicRefusal> {
+    fn join_as(&mut self, join: Join) -> Option<Fault> {
         match self.ask(|coordinator, context, env| coordinator.join(context, env, join)) {
-            ClassicAnswer::Join(joined) => joined.fault,
+            Answer::Join(joined) => joined.fault,
             answer => panic!("{answer:?}"),
         }
     }
 
     /// The only member of a group assigns itself this many bytes.
-    fn sync(&mut self, group: &str, assignment: Bytes) -> Result<Bytes, ClassicRefusal> {
+    fn sync(&mut self, group: &str, assignment: Bytes) -> Result<Bytes, Fault> {
         let generation =
             self.host.coordinator.groups.classic(group).expect("it has joined").generation;
         let member = member_of(group, "member", generation);
         let sync = syncing(Caller(0), member, vec![("member".to_owned(), assignment)]);
         match self.ask(|coordinator, context, env| coordinator.sync(context, env, sync)) {
-            ClassicAnswer::Sync(synced) => synced.map(|synced| synced.assignment),
+            Answer::Sync(synced) => synced.map(|synced| synced.assignment),
             answer => panic!("{answer:?}"),
         }
     }
@@ -64,7 +61,7 @@ impl RoomRig {
         let left = self.ask(|coordinator, context, env| {
             coordinator.leave(context, env, Caller(0), group, &[("member", None)]);
         });
-        assert_eq!(left, ClassicAnswer::Left(vec![Ok(())]));
+        assert_eq!(left, Answer::Left(vec![Ok(())]));
     }
 
     /// A member of the new protocol joins, or changes its subscription.
@@ -76,7 +73,7 @@ impl RoomRig {
         let answer = self.ask(|coordinator, context, env| {
             coordinator.consumer_heartbeat(context, env, Caller(0), "modern", &request);
         });
-        let ClassicAnswer::Heartbeat(beaten) = answer else { panic!("{answer:?}") };
+        let Answer::Heartbeat(beaten) = answer else { panic!("{answer:?}") };
         beaten.map(|beaten| beaten.member_epoch).map_err(|error| error.kind)
     }
 }
@@ -88,7 +85,7 @@ fn when_all_groups_say_too_much_nobody_is_added_and_those_there_go_on() {
     let refused = (0..).find(|number| rig.join(&number.to_string(), "", &metadata).is_some());
     let full = NEW_MEMBERS_BYTES_MAX..NEW_MEMBERS_BYTES_MAX + (5 << 20);
     assert!(full.contains(&rig.host.coordinator.held_bytes()), "{refused:?}");
-    assert_eq!(rig.join("another", "", &Bytes::new()), Some(ClassicRefusal::GroupFull));
+    assert_eq!(rig.join("another", "", &Bytes::new()), Some(Fault::GroupFull));
     assert_eq!(rig.subscribe("one", 0, "a"), Err(ErrorKind::GroupMaxSizeReached));
 
     let assignment = Bytes::from_static(b"all");
@@ -98,7 +95,7 @@ fn when_all_groups_say_too_much_nobody_is_added_and_those_there_go_on() {
 
     rig.leave("0");
     assert_eq!(rig.join("another", "", &metadata), None, "what was held is given back");
-    assert_eq!(rig.join("one more", "", &metadata), Some(ClassicRefusal::GroupFull));
+    assert_eq!(rig.join("one more", "", &metadata), Some(Fault::GroupFull));
 }
 
 #[test]
@@ -108,9 +105,9 @@ fn who_is_there_may_say_more_and_be_given_more_up_to_a_bound() {
     assert_eq!(rig.join("g", "", &less), None);
     assert_eq!(rig.sync("g", less.clone()), Ok(less.clone()));
     rig.host.held_bytes = Some(CONSUMER_GROUPS_BYTES_MAX);
-    assert_eq!(rig.join("g", "member", &more), Some(ClassicRefusal::GroupFull));
+    assert_eq!(rig.join("g", "member", &more), Some(Fault::GroupFull));
     assert_eq!(rig.join("g", "member", &less), None);
-    assert_eq!(rig.sync("g", more.clone()), Err(ClassicRefusal::AssignmentTooLarge));
+    assert_eq!(rig.sync("g", more.clone()), Err(Fault::AssignmentTooLarge));
     rig.host.held_bytes = Some(NEW_MEMBERS_BYTES_MAX);
     assert_eq!(rig.join("g", "member", &more), None);
     assert_eq!(rig.sync("g", more.clone()), Ok(more));
@@ -153,15 +150,11 @@ fn who_asks_for_ids_and_never_joins_keeps_nobody_out() {
     let nothing = Bytes::new();
     for number in 0..CONSUMER_GROUPS_MAX + GIVEN_MEMBER_IDS_MAX {
         let join = Join { takes_id_first: true, ..joining_to(&format!("g{number}"), "", &nothing) };
-        assert_eq!(rig.join_as(join), Some(ClassicRefusal::MemberIdRequired));
+        assert_eq!(rig.join_as(join), Some(Fault::MemberIdRequired));
     }
     assert_eq!(rig.host.coordinator.classic_groups().count(), GIVEN_MEMBER_IDS_MAX);
     let last = format!("g{}", CONSUMER_GROUPS_MAX + GIVEN_MEMBER_IDS_MAX - 1);
     assert_eq!(rig.join(&last, "member", &nothing), None);
-    assert_eq!(
-        rig.join("g0", "member", &nothing),
-        Some(ClassicRefusal::UnknownMember),
-        "it asks again"
-    );
+    assert_eq!(rig.join("g0", "member", &nothing), Some(Fault::UnknownMember), "it asks again");
     assert_eq!(rig.join("another", "", &nothing), None);
 }

@@ -222,7 +222,7 @@ impl ScriptRig {
         self.host.now = end;
     }
 
-    fn tell(&mut self, name: &str, well: &str, told: Result<(), ClassicRefusal>) {
+    fn tell(&mut self, name: &str, well: &str, told: Result<(), Fault>) {
         let told = told.err().map_or(well.to_owned(), |fault| format!("{fault:?}"));
         self.lines.push(format!("{name}: {told}"));
     }
@@ -261,21 +261,21 @@ impl ScriptRig {
         }
     }
 
-    fn told(&mut self, name: &str, answer: ClassicAnswer) -> String {
+    fn told(&mut self, name: &str, answer: Answer) -> String {
         match answer {
-            ClassicAnswer::Done => "done".to_owned(),
-            ClassicAnswer::Heartbeat(_) | ClassicAnswer::Left(_) => {
+            Answer::Done => "done".to_owned(),
+            Answer::Heartbeat(_) | Answer::Left(_) => {
                 unreachable!("nobody asked that")
             }
-            ClassicAnswer::Sync(Ok(synced)) => match embedded::assignment(&synced.assignment) {
+            Answer::Sync(Ok(synced)) => match embedded::assignment(&synced.assignment) {
                 Some(given) if !given.partitions.is_empty() => {
                     format!("got {:?}", given.partitions)
                 }
                 _ => format!("got {}", String::from_utf8_lossy(&synced.assignment)),
             },
-            ClassicAnswer::Sync(Err(fault)) => format!("{fault:?}"),
-            ClassicAnswer::Join(joined) => {
-                if matches!(joined.fault, None | Some(ClassicRefusal::MemberIdRequired)) {
+            Answer::Sync(Err(fault)) => format!("{fault:?}"),
+            Answer::Join(joined) => {
+                if matches!(joined.fault, None | Some(Fault::MemberIdRequired)) {
                     let known = (joined.member_id.clone(), joined.generation);
                     self.known.insert(name.to_owned(), known);
                 }

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::{ApiKey, DescribeClusterResponse};
 
 use crate::metadata::DecodeError;
-use crate::shard::api::admin::{Admin, AdminRefusal, text};
+use crate::shard::api::admin::{Admin, EntryRefusal, text};
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::connections::{Flows, ListedClient};
 use hutong_protocol::kafka::client_fields::{
@@ -32,7 +32,7 @@ impl Admin<'_> {
     fn page_of_clients(
         &self,
         wanted: Result<WantedClients, DecodeError>,
-    ) -> Result<ClientPage, AdminRefusal> {
+    ) -> Result<ClientPage, EntryRefusal> {
         // DescribeCluster itself needs no right. The list of clients needs the same right as the
         // list of users.
         let rights = self.rights().for_api(ApiKey::DescribeUserScramCredentials);

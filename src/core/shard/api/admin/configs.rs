@@ -20,10 +20,10 @@ use crate::metadata::access::{AccessChange, settings};
 use crate::metadata::setting::SETTING_NAME_BYTES_MAX;
 use crate::metadata::{
     BalanceConfig, BrokerFacts, Command, ConfigChange, ConfigKind, ConfigSource, DescribedConfig,
-    RequestedChanges, Topic, TopicConfig, default_of_all,
+    Requested, Topic, TopicConfig, default_of_all,
 };
 use crate::shard::api::admin::{
-    Admin, AdminRefusal, Response, each_once, named_twice, split, text,
+    Admin, EntryRefusal, Response, each_once, named_twice, split, text,
 };
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::request_ids::RequestContext;
@@ -44,7 +44,7 @@ const GROUP: i8 = 32;
 const SET: i8 = 0;
 
 /// The name of a setting and its change, unless that is invalid.
-type SettingChange = Result<(String, ConfigChange), AdminRefusal>;
+type SettingChange = Result<(String, ConfigChange), EntryRefusal>;
 
 impl Admin<'_> {
     /// Answers a DescribeConfigs request.
@@ -141,7 +141,7 @@ impl Admin<'_> {
     }
 
     /// Checks the request's right on a resource. This comes before the resource is looked up.
-    fn may_use(&self, kind: i8, name: &str) -> Result<(), AdminRefusal> {
+    fn may_use(&self, kind: i8, name: &str) -> Result<(), EntryRefusal> {
         let allowed = match kind {
             TOPIC => self.rights().topic(name),
             GROUP => self.rights().group(name),
@@ -154,7 +154,7 @@ impl Admin<'_> {
         &self,
         kind: i8,
         name: &str,
-    ) -> Result<Vec<DescribedConfig>, AdminRefusal> {
+    ) -> Result<Vec<DescribedConfig>, EntryRefusal> {
         self.may_use(kind, name)?;
         match kind {
             TOPIC => {
@@ -205,7 +205,7 @@ impl Admin<'_> {
         }
     }
 
-    fn topic_named(&self, name: &str) -> Result<&Topic, AdminRefusal> {
+    fn topic_named(&self, name: &str) -> Result<&Topic, EntryRefusal> {
         self.control.catalog.topic(name.as_bytes()).ok_or_else(|| {
             let code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
             (code, format!("there is no topic '{name}'"))
@@ -214,7 +214,7 @@ impl Admin<'_> {
 
     /// Checks the name of a broker. Brokers' settings belong to the whole cluster, so any broker's
     /// name is accepted, and also no name.
-    fn check_broker(&self, name: &str) -> Result<(), AdminRefusal> {
+    fn check_broker(&self, name: &str) -> Result<(), EntryRefusal> {
         let known = |id: i32| self.cluster.broker_ids().any(|broker| broker == id);
         if name.is_empty() || name.parse().is_ok_and(known) {
             return Ok(());
@@ -308,7 +308,7 @@ impl Admin<'_> {
         name: &str,
         changes: impl Iterator<Item = SettingChange>,
         replace_all: bool,
-    ) -> Result<Option<Command>, AdminRefusal> {
+    ) -> Result<Option<Command>, EntryRefusal> {
         self.may_use(kind, name)?;
         let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
         let asked = match kind {
@@ -317,7 +317,7 @@ impl Admin<'_> {
                 let blank = TopicConfig::default();
                 let config = if replace_all { &blank } else { own };
                 let all = self.control.catalog.for_all_topics();
-                RequestedChanges::of_topic(config, changes, all).and_then(|asked| {
+                Requested::of_topic(config, changes, all).and_then(|asked| {
                     if self.config.bucket != BucketState::None {
                         own.check_tiering(&own.changed(&asked.changes, replace_all, all)?)?;
                     }
@@ -329,15 +329,15 @@ impl Admin<'_> {
                 if let Some(change) = self.access_change(&mut changes)? {
                     return Ok(Some(Command::Access(change)));
                 }
-                RequestedChanges::of_brokers(changes)
+                Requested::of_brokers(changes)
             }
             GROUP => {
                 check_group(name)?;
-                RequestedChanges::of_group(changes)
+                Requested::of_group(changes)
             }
             kind => return Err(unknown_kind(kind)),
         };
-        let RequestedChanges { changes, without_effect } =
+        let Requested { changes, without_effect } =
             asked.map_err(|error| (ErrorCode::INVALID_CONFIG, error.0))?;
         self.log_without_effect(&without_effect);
         if changes.is_empty() && !replace_all {
@@ -357,7 +357,7 @@ impl Admin<'_> {
     fn access_change(
         &self,
         changes: &mut Vec<(String, ConfigChange)>,
-    ) -> Result<Option<AccessChange>, AdminRefusal> {
+    ) -> Result<Option<AccessChange>, EntryRefusal> {
         let catalog = &self.control.catalog;
         if !changes.iter().all(|(name, _)| settings::is_access_setting(name)) {
             // With AlterConfigs, tools repeat all settings that they want to keep. So ACL settings
@@ -396,7 +396,7 @@ impl Admin<'_> {
     }
 }
 
-fn check_group(name: &str) -> Result<(), AdminRefusal> {
+fn check_group(name: &str) -> Result<(), EntryRefusal> {
     match name {
         "" => Err((ErrorCode::INVALID_REQUEST, "a group must be named".to_owned())),
         _ => Ok(()),
@@ -425,7 +425,7 @@ fn config_change(operation: i8, name: &str, value: Option<&str>) -> SettingChang
     Ok((name.to_owned(), change?))
 }
 
-fn unknown_kind(kind: i8) -> AdminRefusal {
+fn unknown_kind(kind: i8) -> EntryRefusal {
     let why = format!(
         "resources of kind {kind} have no settings here: topics (2), brokers (4) and groups (32) do"
     );

@@ -10,7 +10,7 @@ use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::metadata::Command;
-use crate::shard::api::admin::{Admin, AdminRefusal, Response, each_once, named_twice, text};
+use crate::shard::api::admin::{Admin, EntryRefusal, Response, each_once, named_twice, text};
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::cluster::level::held_up;
@@ -104,7 +104,7 @@ impl Admin<'_> {
     fn asked_transaction_version(
         &self,
         update: &FeatureUpdateKey,
-    ) -> Result<Option<FeatureAction>, AdminRefusal> {
+    ) -> Result<Option<FeatureAction>, EntryRefusal> {
         let refused = |why: String| Err((ErrorCode::INVALID_UPDATE_VERSION, why));
         let from = self.control.catalog.transaction_version();
         let to = update.max_version_level;
@@ -123,7 +123,7 @@ impl Admin<'_> {
     }
 
     /// The feature level that an update asks for. `None` if the cluster has that level already.
-    fn asked_level(&self, update: &FeatureUpdateKey) -> Result<Option<FeatureLevel>, AdminRefusal> {
+    fn asked_level(&self, update: &FeatureUpdateKey) -> Result<Option<FeatureLevel>, EntryRefusal> {
         let refused = |why: String| Err((ErrorCode::INVALID_UPDATE_VERSION, why));
         let wanted = update.max_version_level;
         let feature = update.feature.as_str();

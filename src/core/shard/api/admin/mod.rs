@@ -380,7 +380,7 @@ impl Admin<'_> {
     }
 
     /// Turns a denial by the ACLs into an error code with a message that names the missing right.
-    fn allowed(&self, allowed: Allowed) -> Result<(), AdminRefusal> {
+    fn allowed(&self, allowed: Allowed) -> Result<(), EntryRefusal> {
         allowed.map_err(|code| (code, self.rights().message(code)))
     }
 
@@ -459,16 +459,16 @@ fn each_once<T, K: Ord>(
 }
 
 /// Why one entry of a request, such as a topic, was refused.
-type AdminRefusal = (ErrorCode, String);
+type EntryRefusal = (ErrorCode, String);
 
 const NAMED_TWICE: &str = "the request names this more than once: name it once";
 
-fn named_twice() -> AdminRefusal {
+fn named_twice() -> EntryRefusal {
     (ErrorCode::INVALID_REQUEST, NAMED_TWICE.to_owned())
 }
 
 /// Whether a request may change this many credentials or quotas.
-fn within_limit(changes: usize) -> Result<(), AdminRefusal> {
+fn within_limit(changes: usize) -> Result<(), EntryRefusal> {
     let why = || format!("at most {ACCESS_CHANGES_PER_REQUEST_MAX} changes in a request");
     match changes <= ACCESS_CHANGES_PER_REQUEST_MAX {
         true => Ok(()),
@@ -479,7 +479,7 @@ fn within_limit(changes: usize) -> Result<(), AdminRefusal> {
 /// Splits the result of checking one entry of a request into its command, and the error code and
 /// message for the response. An entry with a command has REQUEST_TIMED_OUT until that is done.
 fn split(
-    command: Result<Option<Command>, AdminRefusal>,
+    command: Result<Option<Command>, EntryRefusal>,
 ) -> (Option<Command>, ErrorCode, Option<StrBytes>) {
     match command {
         Ok(Some(command)) => (Some(command), ErrorCode::REQUEST_TIMED_OUT, None),

@@ -14,7 +14,7 @@ use crate::metadata::access::quota::{
 };
 use crate::metadata::{CatalogError, Command, TrashChange};
 use crate::shard::api::admin::{
-    Admin, AdminRefusal, Response, each_once, named_twice, split, text, within_limit,
+    Admin, EntryRefusal, Response, each_once, named_twice, split, text, within_limit,
 };
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::connections::throttle_ms;
@@ -157,13 +157,13 @@ pub(super) fn knows_quota_error(response: &Response, version: i16) -> bool {
     }
 }
 
-fn invalid(why: &str) -> AdminRefusal {
+fn invalid(why: &str) -> EntryRefusal {
     (ErrorCode::INVALID_REQUEST, why.to_owned())
 }
 
 /// Sets the user, client id or IP address of a quota's entity. Returns the index of that `kind` in
 /// `ENTITY_TYPES`.
-fn add_part(entity: &mut Entity, kind: &str, name: Option<&str>) -> Result<usize, AdminRefusal> {
+fn add_part(entity: &mut Entity, kind: &str, name: Option<&str>) -> Result<usize, EntryRefusal> {
     let at = ENTITY_TYPES.iter().position(|known| *known == kind);
     let at = at.filter(|at| entity.0[*at] == EntityPart::Absent);
     let at =
@@ -175,7 +175,7 @@ fn add_part(entity: &mut Entity, kind: &str, name: Option<&str>) -> Result<usize
     Ok(at)
 }
 
-fn command_of(entry: &EntryData) -> Result<Command, AdminRefusal> {
+fn command_of(entry: &EntryData) -> Result<Command, EntryRefusal> {
     let mut entity = Entity::default();
     for part in &entry.entity {
         add_part(&mut entity, &part.entity_type, part.entity_name.as_deref())?;
@@ -192,13 +192,13 @@ fn command_of(entry: &EntryData) -> Result<Command, AdminRefusal> {
         let key = key.ok_or_else(|| invalid(&format!("The only quotas are {}.", known())))?;
         Ok((key, (!change.remove).then_some(Rate(change.value))))
     });
-    let rates = rates.collect::<Result<_, AdminRefusal>>()?;
+    let rates = rates.collect::<Result<_, EntryRefusal>>()?;
     Ok(Command::Access(AccessChange::Quota { entity, rates }))
 }
 
 fn filter_of(
     request: &DescribeClientQuotasRequest,
-) -> Result<impl Fn(&Entity) -> bool, AdminRefusal> {
+) -> Result<impl Fn(&Entity) -> bool, EntryRefusal> {
     let mut wanted = Entity::default();
     let mut any_name = [false; 3];
     for part in &request.components {

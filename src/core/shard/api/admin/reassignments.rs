@@ -22,7 +22,7 @@ use crate::metadata::{
     Assignment, Command, Move, MoveChange, MoveTarget, PartitionPlacement, Proposed, Topic,
 };
 use crate::shard::api::admin::describe::broker_ids;
-use crate::shard::api::admin::{Admin, AdminRefusal, Response, split, text};
+use crate::shard::api::admin::{Admin, EntryRefusal, Response, split, text};
 use crate::shard::api::fetch::place;
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::cluster::view::replicas::Naming;
@@ -35,16 +35,16 @@ use hutong_protocol::model::moves::Cancellation;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// A partition in the response to ListPartitionReassignments.
-struct ReassignmentRow<'a> {
+struct Row<'a> {
     topic: &'a Topic,
     number: i32,
     /// `None` if the partition stays in its Raft group, and that group is changing its nodes.
     listed: Option<ListedMove>,
 }
 
-impl ReassignmentRow<'_> {
-    fn new(topic: &Topic, number: i32, listed: ListedMove) -> ReassignmentRow<'_> {
-        ReassignmentRow { topic, number, listed: Some(listed) }
+impl Row<'_> {
+    fn new(topic: &Topic, number: i32, listed: ListedMove) -> Row<'_> {
+        Row { topic, number, listed: Some(listed) }
     }
 }
 
@@ -91,23 +91,19 @@ impl Admin<'_> {
     fn moving(
         &self,
         progress: impl Fn(&Move, &Log) -> Option<MoveProgress>,
-    ) -> impl Iterator<Item = ReassignmentRow<'_>> {
+    ) -> impl Iterator<Item = Row<'_>> {
         let catalog = &self.control.catalog;
         catalog.moves().filter_map(move |moving| {
             let (topic, number) = catalog.live_partition(moving.from)?;
             let from = place(topic, number)?.group;
             let led = self.groups.get(from).filter(|group| group.log.is_serving());
             let progress = led.and_then(|group| progress(moving, &group.log));
-            Some(ReassignmentRow::new(
-                topic,
-                number,
-                ListedMove::Moving { from, to: moving.target, progress },
-            ))
+            Some(Row::new(topic, number, ListedMove::Moving { from, to: moving.target, progress }))
         })
     }
 
     /// The partitions that aren't moving, and whose groups don't have their planned voters yet.
-    fn in_changing_groups(&self) -> Vec<ReassignmentRow<'_>> {
+    fn in_changing_groups(&self) -> Vec<Row<'_>> {
         let catalog = &self.control.catalog;
         let groups = catalog.layout().group_ids();
         let changing = BTreeSet::from_iter(groups.filter(|group| self.cluster.is_changing(*group)));
@@ -116,39 +112,31 @@ impl Admin<'_> {
             for (number, placement) in (0..).zip(&topic.partitions) {
                 if changing.contains(&placement.group) && catalog.move_from(placement.key).is_none()
                 {
-                    rows.push(ReassignmentRow { topic, number, listed: None });
+                    rows.push(Row { topic, number, listed: None });
                 }
             }
         }
         rows
     }
 
-    fn cancelled(&self) -> impl Iterator<Item = ReassignmentRow<'_>> {
+    fn cancelled(&self) -> impl Iterator<Item = Row<'_>> {
         let catalog = &self.control.catalog;
         catalog.cancellations().filter_map(|(key, why)| {
             let (topic, number) = catalog.live_partition(catalog.present_key(key))?;
-            Some(ReassignmentRow::new(topic, number, ListedMove::Cancelled(why)))
+            Some(Row::new(topic, number, ListedMove::Cancelled(why)))
         })
     }
 
-    fn proposed(&self) -> Vec<ReassignmentRow<'_>> {
+    fn proposed(&self) -> Vec<Row<'_>> {
         let catalog = &self.control.catalog;
         let room = MOVES_MAX - catalog.moves().len();
         let row = |Proposed { topic, partition, target, motive }| {
             let from = place(topic, partition)?.group;
-            Some(ReassignmentRow::new(
-                topic,
-                partition,
-                ListedMove::Proposed { from, to: target, motive },
-            ))
+            Some(Row::new(topic, partition, ListedMove::Proposed { from, to: target, motive }))
         };
         let staying = catalog.live_topics().flat_map(|topic| {
             (0..).zip(&topic.partitions).filter_map(move |(number, placement)| {
-                Some(ReassignmentRow::new(
-                    topic,
-                    number,
-                    ListedMove::Stays(catalog.stay_of(topic, placement)?),
-                ))
+                Some(Row::new(topic, number, ListedMove::Stays(catalog.stay_of(topic, placement)?)))
             })
         });
         let planned = catalog.spreading(room, self.config.shards).into_iter().filter_map(row);
@@ -156,7 +144,7 @@ impl Admin<'_> {
     }
 
     /// A listed partition as Kafka describes it.
-    fn describe_row(&self, row: &ReassignmentRow<'_>) -> OngoingPartitionReassignment {
+    fn describe_row(&self, row: &Row<'_>) -> OngoingPartitionReassignment {
         let catalog = &self.control.catalog;
         let placement = &row.topic.partitions[row.number as usize];
         let mut described =
@@ -223,7 +211,7 @@ impl Admin<'_> {
         topic: &str,
         asked: &ReassignablePartition,
         request: &AlterPartitionReassignmentsRequest,
-    ) -> Result<Option<MoveChange>, AdminRefusal> {
+    ) -> Result<Option<MoveChange>, EntryRefusal> {
         let catalog = &self.control.catalog;
         let partition = asked.partition_index;
         let found = catalog
@@ -270,7 +258,7 @@ impl Admin<'_> {
     fn nothing_to_cancel(
         &self,
         PartitionPlacement { group, .. }: &PartitionPlacement,
-    ) -> AdminRefusal {
+    ) -> EntryRefusal {
         if !self.cluster.is_changing(*group) {
             return (ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, "It isn't moving.".to_owned());
         }
@@ -282,7 +270,7 @@ impl Admin<'_> {
     }
 
     /// The target of a move to this list of brokers. The catalog later checks their nodes.
-    pub(super) fn target_of(&self, brokers: &[BrokerId]) -> Result<MoveTarget, AdminRefusal> {
+    pub(super) fn target_of(&self, brokers: &[BrokerId]) -> Result<MoveTarget, EntryRefusal> {
         if let Some(group) = self.group_of_single_node(brokers) {
             return Ok(MoveTarget::Group(group));
         }
@@ -329,7 +317,7 @@ fn in_order_of_shards(commands: Vec<Option<Command>>) -> Vec<(usize, Command)> {
     parts
 }
 
-fn too_many() -> AdminRefusal {
+fn too_many() -> EntryRefusal {
     let why = format!("A request may name {MOVES_MAX} partitions: send the others later.");
     (ErrorCode::INVALID_REQUEST, why)
 }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use crate::metadata::{Command, ShareChange, StartOffset, Topic};
-use crate::shard::api::admin::{Admin, AdminRefusal, Response, split};
+use crate::shard::api::admin::{Admin, EntryRefusal, Response, split};
 use crate::shard::api::fetch::place;
 use crate::shard::api::shares::check_empty;
 use crate::shard::boundary::request_ids::RequestContext;
@@ -131,7 +131,7 @@ impl Admin<'_> {
 
     /// Checks that this shard coordinates a share group, and that the group has no members. Returns
     /// whether the group exists.
-    fn check_empty(&self, id: &str) -> Result<bool, AdminRefusal> {
+    fn check_empty(&self, id: &str) -> Result<bool, EntryRefusal> {
         let checked =
             check_empty(&self.control.catalog, self.groups, (self.rights(), self.now.time), id);
         checked.map_err(|(code, why)| (code, why.to_owned()))

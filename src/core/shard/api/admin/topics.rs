@@ -18,11 +18,11 @@ use uuid::Uuid;
 use crate::metadata::legacy;
 use crate::metadata::name::is_reserved;
 use crate::metadata::{
-    Applied, CatalogError, Command, ForAllTopics, RequestedChanges, TopicConfig, TrashChange,
+    Applied, CatalogError, Command, ForAllTopics, Requested, TopicConfig, TrashChange,
 };
 use crate::shard::api::admin::configs::{no_value, source_number};
 use crate::shard::api::admin::{
-    Admin, AdminRefusal, NAMED_TWICE, Response, each_once, named_twice, outcome, text,
+    Admin, EntryRefusal, NAMED_TWICE, Response, each_once, named_twice, outcome, text,
 };
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::RequestContext;
@@ -93,7 +93,7 @@ impl Admin<'_> {
     }
 
     /// Checks that the client of a CreateTopics request may give a topic this name.
-    pub(super) fn may_name(&self, name: &str) -> Result<(), AdminRefusal> {
+    pub(super) fn may_name(&self, name: &str) -> Result<(), EntryRefusal> {
         self.allowed(self.rights().topic(name))?;
         if is_reserved(name) && self.control.catalog.topic(name.as_bytes()).is_none() {
             let why = "Kafka's clients take this name for an internal topic: choose another one";
@@ -102,16 +102,16 @@ impl Admin<'_> {
         Ok(())
     }
 
-    fn create_command(&mut self, topic: &CreatableTopic) -> Result<Command, AdminRefusal> {
+    fn create_command(&mut self, topic: &CreatableTopic) -> Result<Command, EntryRefusal> {
         self.may_name(&topic.name)?;
         let config = topic.configs.iter().map(|config| {
             let value = config.value.as_ref();
             let value = value.ok_or_else(|| (ErrorCode::INVALID_CONFIG, no_value(&config.name)))?;
             Ok((config.name.to_string(), value.to_string()))
         });
-        let config = config.collect::<Result<_, AdminRefusal>>()?;
+        let config = config.collect::<Result<_, EntryRefusal>>()?;
         let (config, without_effect) =
-            RequestedChanges::of_new_topic(config, self.control.catalog.for_all_topics())
+            Requested::of_new_topic(config, self.control.catalog.for_all_topics())
                 .map_err(|error| (ErrorCode::INVALID_CONFIG, error.0))?;
         self.log_without_effect(&without_effect);
         let mut partitions = topic.num_partitions;

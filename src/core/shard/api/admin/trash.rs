@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::metadata::{CatalogError, Command, DecodeError, Restoration, TrashChange, Trashed};
 use crate::shard::api::admin::{
-    Admin, AdminRefusal, Response, each_once, error_code, named_twice, split, text,
+    Admin, EntryRefusal, Response, each_once, error_code, named_twice, split, text,
 };
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -62,7 +62,7 @@ impl Admin<'_> {
         &self,
         name: &str,
         asked: Result<Restore, DecodeError>,
-    ) -> Result<Command, AdminRefusal> {
+    ) -> Result<Command, EntryRefusal> {
         let unreadable = |why| (ErrorCode::INVALID_REQUEST, format!("it names no topic: {why}"));
         let asked = asked.map_err(unreadable)?;
         self.may_name(name)?;
@@ -117,7 +117,7 @@ impl Admin<'_> {
     }
 
     /// A topic in the trash, if the client may restore or purge it.
-    fn trashed(&self, id: &TopicId) -> Result<&Trashed, AdminRefusal> {
+    fn trashed(&self, id: &TopicId) -> Result<&Trashed, EntryRefusal> {
         let Some(trashed) = self.control.catalog.trash().get(id) else {
             let error = CatalogError::NotInTrash;
             return Err((error_code(&error), error.to_string()));
@@ -125,7 +125,7 @@ impl Admin<'_> {
         self.needs(ApiKey::DeleteTopics, &trashed.topic.name).map(|()| trashed)
     }
 
-    fn may_rename(&self, old: &str, new: &str) -> Result<(), AdminRefusal> {
+    fn may_rename(&self, old: &str, new: &str) -> Result<(), EntryRefusal> {
         self.needs(ApiKey::Fetch, old)?;
         match self.rights().for_api(ApiKey::Produce).has(ResourceKind::Topic, old) {
             true => self.needs(ApiKey::Produce, new),
@@ -135,7 +135,7 @@ impl Admin<'_> {
 
     /// Checks the right that another API needs on a topic. A restore concerns up to three names,
     /// so the refusal says which one it is about, if the client may know it.
-    fn needs(&self, api: ApiKey, name: &str) -> Result<(), AdminRefusal> {
+    fn needs(&self, api: ApiKey, name: &str) -> Result<(), EntryRefusal> {
         let rights = self.rights().for_api(api);
         rights.topic(name).map_err(|code| {
             let message = rights.message(code);

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use crate::metadata::Command;
 use crate::metadata::access::{AccessChange, UserChange};
 use crate::shard::api::admin::{
-    Admin, AdminRefusal, Response, each_once, split, text, within_limit,
+    Admin, EntryRefusal, Response, each_once, split, text, within_limit,
 };
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -98,7 +98,7 @@ impl Admin<'_> {
         &mut self,
         name: &str,
         (delete, set): CredentialChanges<'_>,
-    ) -> Result<Command, AdminRefusal> {
+    ) -> Result<Command, EntryRefusal> {
         if !set.is_empty() && !self.rights().is_private() {
             let why = "Whoever overhears this request can log in as the user: choose another \
                        password and send it over TLS, or start the node with --insecure.";
@@ -114,14 +114,14 @@ impl Admin<'_> {
     }
 }
 
-fn hash_of(mechanism: i8) -> Result<Hash, AdminRefusal> {
+fn hash_of(mechanism: i8) -> Result<Hash, EntryRefusal> {
     Hash::from_code(mechanism).ok_or_else(|| {
         let why = "The mechanisms are SCRAM-SHA-256 (1) and SCRAM-SHA-512 (2).";
         (ErrorCode::UNSUPPORTED_SASL_MECHANISM, why.into())
     })
 }
 
-fn credential_of(asked: &ScramCredentialUpsertion) -> Result<Credential, AdminRefusal> {
+fn credential_of(asked: &ScramCredentialUpsertion) -> Result<Credential, EntryRefusal> {
     let hash = hash_of(asked.mechanism)?;
     if asked.salted_password.len() != hash.bytes() {
         let why = format!("A salted password of this mechanism has {} bytes.", hash.bytes());

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Coordination, Reply, code_of, code_of_result, millis};
-use crate::coordinator::classic::{Caller, ClassicRefusal, Join, Joined, MemberRef, Sync, Synced};
+use crate::coordinator::classic::{Caller, Fault, Join, Joined, MemberRef, Sync, Synced};
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{
@@ -205,7 +205,7 @@ impl Coordination<'_> {
 pub(super) fn left_response(
     version: i16,
     response: LeaveGroupResponse,
-    left: &[Result<(), ClassicRefusal>],
+    left: &[Result<(), Fault>],
 ) -> LeaveGroupResponse {
     let codes = left.iter().map(|left| code_of_result(*left).code());
     if version < MANY_LEAVE_FROM {
@@ -266,7 +266,7 @@ pub(super) fn join_refused(
 }
 
 /// The response to a member that asked for its assignment.
-pub(super) fn sync_response(synced: Result<Synced, ClassicRefusal>) -> SyncGroupResponse {
+pub(super) fn sync_response(synced: Result<Synced, Fault>) -> SyncGroupResponse {
     match synced {
         Ok(synced) => SyncGroupResponse::default()
             .with_protocol_type(Some(StrBytes::from_string(synced.protocol_type)))

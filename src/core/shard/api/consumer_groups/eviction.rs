@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use super::{Coordination, group_of};
-use crate::coordinator::{CommittedOffset, GroupRecord, StoredGroup};
+use crate::coordinator::{CommittedOffset, Record, StoredGroup};
 use crate::shard::boundary::output::{LogLevel, Output};
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
@@ -128,7 +128,7 @@ impl Coordination<'_> {
             }
             let offsets = group.offsets.iter().map(|(key, kept)| (*key, kept.committed_at));
             let offsets = offsets.collect();
-            records.push(GroupRecord::OffsetsExpired { group: id.to_owned(), offsets });
+            records.push(Record::OffsetsExpired { group: id.to_owned(), offsets });
         }
         let why = match is_crowded {
             true => format!("it may keep only {CONSUMER_GROUPS_MAX} of them"),

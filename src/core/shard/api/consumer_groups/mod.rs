@@ -26,9 +26,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::coordinator::Coordinator;
-use crate::coordinator::classic::{
-    Caller, ClassicAnswer, ClassicContext, ClassicRefusal, GroupSettings,
-};
+use crate::coordinator::classic::{Answer, Caller, Context, Fault, GroupSettings};
 use crate::coordinator::modern::{Assignor, Env, ModernSettings};
 use crate::metadata::{Catalog, ConsumerGroupConfig};
 use crate::shard::api::random::Random;
@@ -224,7 +222,7 @@ impl Coordination<'_> {
     fn with<T>(
         &mut self,
         raft_group: RaftGroupId,
-        decide: impl FnOnce(&mut Coordinator, ClassicContext<'_>) -> T,
+        decide: impl FnOnce(&mut Coordinator, Context<'_>) -> T,
     ) -> T {
         self.with_env(raft_group, |coordinator, context, _| decide(coordinator, context))
     }
@@ -233,7 +231,7 @@ impl Coordination<'_> {
     fn with_env<T>(
         &mut self,
         raft_group: RaftGroupId,
-        decide: impl FnOnce(&mut Coordinator, ClassicContext<'_>, &Env<'_>) -> T,
+        decide: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>) -> T,
     ) -> T {
         let config = &self.catalog.broker_config().consumer_groups;
         let settings =
@@ -245,7 +243,7 @@ impl Coordination<'_> {
         let coordinator = log.leaders.consumer_groups.leader.as_mut().expect("route has found it");
         let store = &log.stores.consumer_groups;
         let held_bytes = coordinator.held_bytes();
-        let context = ClassicContext { now: self.now, settings: &settings, store, held_bytes };
+        let context = Context { now: self.now, settings: &settings, store, held_bytes };
         let decided = decide(coordinator, context, &env);
         for (caller, answer) in coordinator.take_answers() {
             self.answered(raft_group, caller, answer);
@@ -315,7 +313,7 @@ impl Coordination<'_> {
         }
     }
 
-    fn answered(&mut self, raft_group: RaftGroupId, caller: Caller, answer: ClassicAnswer) {
+    fn answered(&mut self, raft_group: RaftGroupId, caller: Caller, answer: Answer) {
         if self
             .state
             .waitlist
@@ -331,33 +329,27 @@ impl Coordination<'_> {
         let version = request_context.version();
         let clients = &mut *self.connections;
         match (reply, answer) {
-            (Reply::Join, ClassicAnswer::Join(joined)) => {
+            (Reply::Join, Answer::Join(joined)) => {
                 clients.respond(request_context, &classic::join_response(version, joined))
             }
-            (Reply::Sync(_), ClassicAnswer::Sync(synced)) => {
+            (Reply::Sync(_), Answer::Sync(synced)) => {
                 clients.respond(request_context, &classic::sync_response(synced))
             }
-            (Reply::Heartbeat(_), ClassicAnswer::Heartbeat(beaten)) => {
+            (Reply::Heartbeat(_), Answer::Heartbeat(beaten)) => {
                 clients.respond(request_context, &consumer::response(beaten))
             }
-            (Reply::Leave(response), ClassicAnswer::Left(left)) => {
+            (Reply::Leave(response), Answer::Left(left)) => {
                 clients.respond(request_context, &classic::left_response(version, response, &left))
             }
-            (Reply::Commit(response), ClassicAnswer::Done) => {
+            (Reply::Commit(response), Answer::Done) => clients.respond(request_context, &response),
+            (Reply::Stage(response), Answer::Done) => clients.respond(request_context, &response),
+            (Reply::DeleteGroups(response), Answer::Done) => {
                 clients.respond(request_context, &response)
             }
-            (Reply::Stage(response), ClassicAnswer::Done) => {
+            (Reply::DeleteOffsets(response), Answer::Done) => {
                 clients.respond(request_context, &response)
             }
-            (Reply::DeleteGroups(response), ClassicAnswer::Done) => {
-                clients.respond(request_context, &response)
-            }
-            (Reply::DeleteOffsets(response), ClassicAnswer::Done) => {
-                clients.respond(request_context, &response)
-            }
-            (Reply::Fetch(request), ClassicAnswer::Done) => {
-                self.answer_fetch(request_context, request)
-            }
+            (Reply::Fetch(request), Answer::Done) => self.answer_fetch(request_context, request),
             (reply, answer) => panic!("{answer:?} is no answer for {reply:?}"),
         }
     }
@@ -456,27 +448,27 @@ fn modern_settings(config: &ConsumerGroupConfig) -> ModernSettings {
 }
 
 /// Kafka's error code for an error of the coordinator.
-fn code_of(fault: ClassicRefusal) -> ErrorCode {
+fn code_of(fault: Fault) -> ErrorCode {
     match fault {
-        ClassicRefusal::UnknownMember => ErrorCode::UNKNOWN_MEMBER_ID,
-        ClassicRefusal::IllegalGeneration => ErrorCode::ILLEGAL_GENERATION,
-        ClassicRefusal::RebalanceInProgress => ErrorCode::REBALANCE_IN_PROGRESS,
-        ClassicRefusal::InconsistentProtocol => ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
-        ClassicRefusal::FencedInstance => ErrorCode::FENCED_INSTANCE_ID,
-        ClassicRefusal::MemberIdRequired => ErrorCode::MEMBER_ID_REQUIRED,
-        ClassicRefusal::InvalidSessionTimeout => ErrorCode::INVALID_SESSION_TIMEOUT,
-        ClassicRefusal::GroupFull => ErrorCode::GROUP_MAX_SIZE_REACHED,
-        ClassicRefusal::TooManyGroups => ErrorCode::POLICY_VIOLATION,
-        ClassicRefusal::NoSuchGroup => ErrorCode::GROUP_ID_NOT_FOUND,
-        ClassicRefusal::NotEmpty => ErrorCode::NON_EMPTY_GROUP,
-        ClassicRefusal::AssignmentTooLarge => ErrorCode::UNKNOWN_SERVER_ERROR,
-        ClassicRefusal::StaleEpoch => ErrorCode::STALE_MEMBER_EPOCH,
-        ClassicRefusal::Loading => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
-        ClassicRefusal::UnsupportedVersion => ErrorCode::UNSUPPORTED_VERSION,
-        ClassicRefusal::Invalid => ErrorCode::INVALID_REQUEST,
+        Fault::UnknownMember => ErrorCode::UNKNOWN_MEMBER_ID,
+        Fault::IllegalGeneration => ErrorCode::ILLEGAL_GENERATION,
+        Fault::RebalanceInProgress => ErrorCode::REBALANCE_IN_PROGRESS,
+        Fault::InconsistentProtocol => ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
+        Fault::FencedInstance => ErrorCode::FENCED_INSTANCE_ID,
+        Fault::MemberIdRequired => ErrorCode::MEMBER_ID_REQUIRED,
+        Fault::InvalidSessionTimeout => ErrorCode::INVALID_SESSION_TIMEOUT,
+        Fault::GroupFull => ErrorCode::GROUP_MAX_SIZE_REACHED,
+        Fault::TooManyGroups => ErrorCode::POLICY_VIOLATION,
+        Fault::NoSuchGroup => ErrorCode::GROUP_ID_NOT_FOUND,
+        Fault::NotEmpty => ErrorCode::NON_EMPTY_GROUP,
+        Fault::AssignmentTooLarge => ErrorCode::UNKNOWN_SERVER_ERROR,
+        Fault::StaleEpoch => ErrorCode::STALE_MEMBER_EPOCH,
+        Fault::Loading => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+        Fault::UnsupportedVersion => ErrorCode::UNSUPPORTED_VERSION,
+        Fault::Invalid => ErrorCode::INVALID_REQUEST,
     }
 }
 
-fn code_of_result(result: Result<(), ClassicRefusal>) -> ErrorCode {
+fn code_of_result(result: Result<(), Fault>) -> ErrorCode {
     result.err().map_or(ErrorCode::NONE, code_of)
 }

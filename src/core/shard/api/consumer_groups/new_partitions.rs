@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Coordination, Reply, group_of};
-use crate::coordinator::classic::ClassicAnswer;
+use crate::coordinator::classic::Answer;
 use crate::coordinator::modern::embedded::{self, CONSUMER};
 use crate::coordinator::modern::{ModernState, TopicPartition};
 use crate::coordinator::store::ReadTopic;
@@ -176,18 +176,16 @@ impl Coordination<'_> {
         &mut self,
         raft_group: RaftGroupId,
         reply: &Reply,
-        answer: &ClassicAnswer,
+        answer: &Answer,
     ) {
         let catalog = self.catalog;
         let (id, topics) = match (reply, answer) {
-            (Reply::Sync(id), ClassicAnswer::Sync(Ok(synced)))
-                if synced.protocol_type == CONSUMER =>
-            {
+            (Reply::Sync(id), Answer::Sync(Ok(synced))) if synced.protocol_type == CONSUMER => {
                 let given = embedded::assignment(&synced.assignment).unwrap_or_default();
                 let names = given.partitions.into_iter().map(|(name, _)| name);
                 (id, Vec::from_iter(names.filter_map(|name| catalog.topic(name.as_bytes()))))
             }
-            (Reply::Heartbeat(id), ClassicAnswer::Heartbeat(Ok(beaten))) => {
+            (Reply::Heartbeat(id), Answer::Heartbeat(Ok(beaten))) => {
                 let Some(assigned) = &beaten.assignment else { return };
                 (id, assigned.by_topic().filter_map(|(id, _)| catalog.topic_by_id(&id)).collect())
             }

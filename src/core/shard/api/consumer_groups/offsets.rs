@@ -21,7 +21,7 @@ use uuid::Uuid;
 use super::new_partitions::ended_by;
 use super::{Coordination, Reply, code_of, group_of};
 use crate::coordinator::classic::{
-    Caller, ClassicContext, ClassicGroup, ClassicGroupState, ClassicRefusal, MemberRef,
+    Caller, ClassicGroup, ClassicGroupState, Context, Fault, MemberRef,
 };
 use crate::coordinator::modern::CompiledSubscriptions;
 use crate::coordinator::modern::embedded::{self, CONSUMER};
@@ -135,7 +135,7 @@ impl Coordination<'_> {
         request_context: RequestContext,
         raft_group: RaftGroupId,
         caller: Caller,
-        record: impl FnOnce(&mut Coordinator, ClassicContext<'_>) -> Result<(), ClassicRefusal>,
+        record: impl FnOnce(&mut Coordinator, Context<'_>) -> Result<(), Fault>,
     ) {
         let (result, unapplied) = self.with(raft_group, |coordinator, context| {
             let result = record(coordinator, context);

@@ -18,7 +18,7 @@ use super::offsets::Subscribed;
 use super::{ConsumerGroups, Coordination};
 use crate::coordinator::classic::ClassicGroupState;
 use crate::coordinator::modern::embedded::CONSUMER;
-use crate::coordinator::{CommittedOffset, Coordinator, GroupRecord, LiveGroup, StoredGroup};
+use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup, Record, StoredGroup};
 use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
 use hutong_protocol::model::time::{Time, Wallclock};
 
@@ -39,7 +39,7 @@ pub(super) struct ExpiryCursor {
 struct Outdated {
     id: String,
     /// The record that expires its offsets, if any.
-    expiry: Option<GroupRecord>,
+    expiry: Option<Record>,
     /// The topics and newly added partitions that the group stops reading when these offsets
     /// expire.
     ended: Vec<(FirstKey, Option<i32>)>,
@@ -126,7 +126,7 @@ impl Coordination<'_> {
         ended.extend(stored.topics.keys().filter(|key| self.is_gone(key)).map(|key| (*key, None)));
         let is_over = coordinator.group(id).is_none() && stored.is_unused();
         let expiry = (is_over || !offsets.is_empty() || !ended.is_empty())
-            .then(|| GroupRecord::OffsetsExpired { group: id.to_owned(), offsets });
+            .then(|| Record::OffsetsExpired { group: id.to_owned(), offsets });
         let begun = if lost.is_empty() { unrecorded(self.catalog, stored) } else { Vec::new() };
         (expiry.is_some() || !begun.is_empty()).then(|| Outdated {
             id: id.to_owned(),

@@ -14,7 +14,7 @@ use super::offsets::checked_metadata;
 use super::{Coordination, Reply, code_of};
 use crate::coordinator::classic::MemberRef;
 use crate::coordinator::modern::TopicPartition;
-use crate::coordinator::{CommittedOffset, GroupRecord};
+use crate::coordinator::{CommittedOffset, Record};
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::COMMIT_METADATA_BYTES_MAX;
@@ -87,7 +87,7 @@ impl Coordination<'_> {
         let group = request.group_id.to_string();
         let producer_id = request.producer_id.0;
         let begun = self.begun_by(raft_group, &group, offsets.iter().map(|(key, _)| *key));
-        let record = GroupRecord::OffsetsStaged { group, producer_id, number, offsets };
+        let record = Record::OffsetsStaged { group, producer_id, number, offsets };
         let caller = self.wait(request_context, Reply::Stage(response), vec![raft_group]);
         self.record_offsets(request_context, raft_group, caller, |coordinator, context| {
             coordinator.stage(context, caller, record)?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::packs::ObjectName;
+use crate::packs::Name;
 use crate::shard::api::fetch::Fetches;
 use crate::shard::api::fetch::context::FetchContext;
 use crate::shard::api::fetch::job::Purpose;
@@ -183,7 +183,7 @@ impl Fetches {
         read: u64,
         result: Result<Bytes, ObjectFailure>,
         context: &mut FetchContext<'_>,
-    ) -> Option<(ObjectName, Option<PackReadFailure>)> {
+    ) -> Option<(Name, Option<PackReadFailure>)> {
         self.cold.next_check = Some(Time(0));
         self.source.packs.on_read(read, result, context.outputs)
     }

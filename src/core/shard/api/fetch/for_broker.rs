@@ -70,7 +70,7 @@ impl ReadFor {
 
 /// The batches that a queue or a move needs.
 #[derive(Clone, Debug)]
-pub(crate) struct BrokerRead {
+pub(crate) struct Read {
     pub place: PartitionPlacement,
     pub offsets: Range<i64>,
     /// With this limit on its bytes, the read may stop before the end of `offsets`, once it has at
@@ -84,29 +84,29 @@ pub(crate) struct BrokerRead {
 
 /// The result of a read.
 #[derive(Debug)]
-pub(crate) struct BrokerReadResult {
+pub(crate) struct ReadResult {
     /// The offsets for which the read has all batches, except aborted ones if those weren't wanted.
     pub covered: Range<i64>,
     pub pieces: Vec<Piece>,
 }
 
-impl BrokerReadResult {
+impl ReadResult {
     /// The result for offsets that have no batches.
-    pub(crate) fn nothing(covered: Range<i64>) -> BrokerReadResult {
-        BrokerReadResult { covered, pieces: Vec::new() }
+    pub(crate) fn nothing(covered: Range<i64>) -> ReadResult {
+        ReadResult { covered, pieces: Vec::new() }
     }
 
-    pub(super) fn of(mut progress: ReadProgress) -> Result<BrokerReadResult, ErrorCode> {
+    pub(super) fn of(mut progress: ReadProgress) -> Result<ReadResult, ErrorCode> {
         let part = progress.parts.pop().expect("it has one");
         let from = part.from().0;
         match part.reader {
             _ if !part.error.is_none() => Err(part.error),
-            None => Ok(BrokerReadResult::nothing(from..from)),
+            None => Ok(ReadResult::nothing(from..from)),
             Some(reader) if reader.is_search() => {
                 let end = progress.found(0).map_or(reader.end.0, |record| record.offset);
-                Ok(BrokerReadResult::nothing(from..end))
+                Ok(ReadResult::nothing(from..end))
             }
-            Some(reader) => Ok(BrokerReadResult {
+            Some(reader) => Ok(ReadResult {
                 covered: from..reader.next_offset().0,
                 pieces: reader.sieve.map_or(reader.pieces, |sieve| sieve.pieces),
             }),
@@ -128,10 +128,10 @@ impl Fetches {
         &mut self,
         now: Time,
         reader: ReadFor,
-        read: BrokerRead,
+        read: Read,
         context: &mut FetchContext<'_>,
-    ) -> Option<Result<BrokerReadResult, ErrorCode>> {
-        let BrokerRead { place, offsets, bytes_max, committed_only, since } = read;
+    ) -> Option<Result<ReadResult, ErrorCode>> {
+        let Read { place, offsets, bytes_max, committed_only, since } = read;
         let offsets = Offset(offsets.start)..Offset(offsets.end);
         let progress = match since.map(Search::first_from) {
             Some(search) => {
@@ -158,7 +158,7 @@ impl Fetches {
     }
 
     /// Takes the results of the queues' reads that had to wait for the disk or the bucket.
-    pub(crate) fn take_found(&mut self) -> Vec<(ReadFor, Result<BrokerReadResult, ErrorCode>)> {
+    pub(crate) fn take_found(&mut self) -> Vec<(ReadFor, Result<ReadResult, ErrorCode>)> {
         let is_of_queues = |reader: &ReadFor| {
             matches!(reader, ReadFor::Call(..) | ReadFor::Letters(..) | ReadFor::Survey)
         };
@@ -167,9 +167,7 @@ impl Fetches {
 
     /// Takes the results of the schema registry's reads that had to wait, with their request
     /// numbers.
-    pub(crate) fn take_found_for_schemas(
-        &mut self,
-    ) -> Vec<(u64, Result<BrokerReadResult, ErrorCode>)> {
+    pub(crate) fn take_found_for_schemas(&mut self) -> Vec<(u64, Result<ReadResult, ErrorCode>)> {
         self.take_found_of(|reader| match reader {
             ReadFor::Schemas(number) => Some(number),
             _ => None,
@@ -180,7 +178,7 @@ impl Fetches {
     /// their comparisons.
     pub(crate) fn take_found_for_duplicates(
         &mut self,
-    ) -> Vec<(u64, Result<BrokerReadResult, ErrorCode>)> {
+    ) -> Vec<(u64, Result<ReadResult, ErrorCode>)> {
         self.take_found_of(|reader| match reader {
             ReadFor::Duplicate(number) => Some(number),
             _ => None,
@@ -191,7 +189,7 @@ impl Fetches {
     /// target partition.
     pub(crate) fn take_found_for_moves(
         &mut self,
-    ) -> Vec<(PartitionKey, Result<BrokerReadResult, ErrorCode>)> {
+    ) -> Vec<(PartitionKey, Result<ReadResult, ErrorCode>)> {
         self.take_found_of(|reader| match reader {
             ReadFor::Move(copy) => Some(copy),
             _ => None,
@@ -202,7 +200,7 @@ impl Fetches {
     fn take_found_of<K>(
         &mut self,
         key_of: impl Fn(ReadFor) -> Option<K>,
-    ) -> Vec<(K, Result<BrokerReadResult, ErrorCode>)> {
+    ) -> Vec<(K, Result<ReadResult, ErrorCode>)> {
         let mut all = Vec::new();
         for (reader, found) in std::mem::take(&mut self.found) {
             match key_of(reader) {

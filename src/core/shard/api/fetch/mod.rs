@@ -72,7 +72,7 @@ mod session;
 mod session_cache;
 
 pub(crate) use context::{FetchContext, place};
-pub(crate) use for_broker::{BrokerRead, BrokerReadResult, ReadFor, Worker};
+pub(crate) use for_broker::{Read, ReadFor, ReadResult, Worker};
 pub(crate) use known_readers::KnownReaders;
 pub(crate) use response::Response;
 
@@ -96,7 +96,7 @@ pub(crate) struct Fetches {
     /// Partitions of long polls whose stable offset or log start may have moved.
     maybe_moved: Vec<PartId>,
     /// The results of the broker's own reads, until the queue, move or registry collects them.
-    found: Vec<(ReadFor, Result<BrokerReadResult, ErrorCode>)>,
+    found: Vec<(ReadFor, Result<ReadResult, ErrorCode>)>,
     /// The Raft groups whose consumers were just redirected to a follower in their rack.
     sent_away: Vec<RaftGroupId>,
     pending_checks: Vec<beyond_end::PendingCheck>,
@@ -398,7 +398,7 @@ impl Fetches {
                         self.count_disk_read(now, part, reader.connection(), context);
                     }
                 }
-                self.found.push((reader, BrokerReadResult::of(job.progress)));
+                self.found.push((reader, ReadResult::of(job.progress)));
             }
         }
     }

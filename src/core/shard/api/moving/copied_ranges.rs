@@ -4,7 +4,7 @@
 use super::Moving;
 use crate::metadata::{Move, PartitionPlacement};
 use crate::moves::CopiedRange;
-use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, FetchContext, ReadFor};
+use crate::shard::api::fetch::{FetchContext, Read, ReadFor, ReadResult};
 use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{OFFSET_END, filler};
@@ -28,7 +28,7 @@ impl RangeReading {
     /// end of the partition. `None` if the read has found no batch, and must be continued.
     pub fn copied_range(
         &mut self,
-        found: &BrokerReadResult,
+        found: &ReadResult,
         from: Offset,
     ) -> Option<(CopiedRange, bool)> {
         let mut bytes = Vec::new();
@@ -65,16 +65,16 @@ impl Moving<'_> {
         moving: &Move,
         reading: &mut RangeReading,
         from: Offset,
-    ) -> Option<Result<BrokerReadResult, ErrorCode>> {
+    ) -> Option<Result<ReadResult, ErrorCode>> {
         let partition = self.led(place.group)?.partitions.by_key(place.key)?;
         let behind_gap = reading.gap.filter(|(at, _)| *at == from).map_or(from, |(_, next)| next);
         reading.until = partition.high_watermark();
         let offsets = behind_gap.max(partition.log_start()).0..reading.until.0;
         if offsets.is_empty() {
-            return Some(Ok(BrokerReadResult::nothing(offsets)));
+            return Some(Ok(ReadResult::nothing(offsets)));
         }
         let bytes_max = Some(MOVE_PART_BYTES);
-        let read = BrokerRead { place, offsets, bytes_max, committed_only: false, since: None };
+        let read = Read { place, offsets, bytes_max, committed_only: false, since: None };
         let mut context = FetchContext {
             memory: &self.config.memory,
             catalog: self.catalog,

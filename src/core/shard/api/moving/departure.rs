@@ -13,7 +13,7 @@ use crate::journal::format::checksum;
 use crate::metadata::{Handover, Move, MoveChange, PartitionPlacement};
 use crate::moves::{Body, Envelope, Fence, Header, Holding, Offer, SourceEnds, StateSnapshotPart};
 use crate::partition::Partition;
-use crate::shard::api::fetch::BrokerReadResult;
+use crate::shard::api::fetch::ReadResult;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::Log;
 use crate::shard::log::moves::sizes;
@@ -444,7 +444,7 @@ impl Moving<'_> {
         &mut self,
         departure: &mut Departure,
         moving: &Move,
-        read: Result<BrokerReadResult, ErrorCode>,
+        read: Result<ReadResult, ErrorCode>,
     ) {
         let now = self.now.time;
         let Ok(found) = read else {

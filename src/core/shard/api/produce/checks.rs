@@ -18,7 +18,7 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::Wallclock;
 
 /// A valid batch, and where it belongs.
-pub(super) struct CheckedBatch {
+pub(super) struct Checked {
     pub group: GroupIndex,
     pub partition: PartitionSlot,
     pub key: PartitionKey,
@@ -32,7 +32,7 @@ pub(super) struct CheckedBatch {
     pub is_mirrored: bool,
 }
 
-impl CheckedBatch {
+impl Checked {
     /// A batch for this partition with default options: it has no transaction, and is acknowledged
     /// once it is durable.
     #[inline(always)]
@@ -41,7 +41,7 @@ impl CheckedBatch {
         partition: PartitionSlot,
         placement: &PartitionPlacement,
     ) -> Self {
-        CheckedBatch {
+        Checked {
             group,
             partition,
             key: placement.key,
@@ -79,7 +79,7 @@ impl<'a> Produce<'a> {
         frame: &[u8],
         partition: &ProducePartition<'_>,
         bytes_left: &mut u64,
-    ) -> Result<(&'a Topic, CheckedBatch), ProduceOutcome> {
+    ) -> Result<(&'a Topic, Checked), ProduceOutcome> {
         let catalog = self.catalog;
         let refused = |code, why| ProduceOutcome::Refused(code, why);
         let topic = find_topic(catalog, BY_ID, partition, &mut self.state.last_topic);
@@ -106,8 +106,8 @@ impl<'a> Produce<'a> {
         if MIRROR {
             let copied_range = &frame[partition.records.clone().unwrap_or_default()];
             self.check_mirrored(topic, copied_range)?;
-            let place = CheckedBatch::at(group, slot, placement);
-            return Ok((topic, CheckedBatch { is_mirrored: true, ..place }));
+            let place = Checked::at(group, slot, placement);
+            return Ok((topic, Checked { is_mirrored: true, ..place }));
         }
         let ack_level = AckLevel::from_acks(request.acks, config.acks_one, config.acks_all);
         let ack_level = ack_level
@@ -132,8 +132,8 @@ impl<'a> Produce<'a> {
             false if batch.is_transactional() => return Err(transactional::MISMATCH),
             false => (ack_level, None),
         };
-        let place = CheckedBatch::at(group, slot, placement);
-        Ok((topic, CheckedBatch { ack_level, append_time, max_timestamp, pass, ..place }))
+        let place = Checked::at(group, slot, placement);
+        Ok((topic, Checked { ack_level, append_time, max_timestamp, pass, ..place }))
     }
 
     #[inline(always)]

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::checks::{CheckedBatch, find_topic};
+use super::checks::{Checked, find_topic};
 use super::{Produce, ProduceOptions, mirror};
 use crate::metadata::Topic;
 use crate::shard::boundary::output::Output;
@@ -20,7 +20,7 @@ use crate::shard::boundary::request_ids::{RequestContext, RequestId};
 use crate::shard::boundary::schemas::{SchemaOutput, SchemaVerdict, UncheckedBatch};
 use crate::shard::log::outcome::ProduceOutcome::{self, Refused};
 use crate::shard::log::request_queue::{BatchOrder, ProduceAnswer};
-use crate::transactions::TransactionRefusal;
+use crate::transactions::Fault;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::produce::{ProducePartition, ProduceRequest};
 use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
@@ -63,7 +63,7 @@ pub(crate) struct HeldRequests {
 struct HeldRequest {
     origin: BatchOrigin,
     /// The Raft groups that couldn't join the request's transaction, each with the reason.
-    refusals: Vec<(RaftGroupId, TransactionRefusal)>,
+    refusals: Vec<(RaftGroupId, Fault)>,
     /// The held batches, in the order of the request.
     batches: Vec<HeldBatch>,
 }
@@ -281,7 +281,7 @@ impl Produce<'_> {
             part: batch.part,
             connection: id.connection,
         });
-        let checked = CheckedBatch { order: batch.order, ..checked };
+        let checked = Checked { order: batch.order, ..checked };
         self.enqueue(now.time, *wanted, frame, records, checked, answer);
         Ok(())
     }

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::checks::CheckedBatch;
+use super::checks::Checked;
 use super::mirror::IS_OPEN;
 use super::{Produce, ProduceOptions, ProduceState};
 use crate::shard::log::outcome::ProduceOutcome;
@@ -89,7 +89,7 @@ impl Produce<'_> {
 
     /// Finds the partition of a deletion again. Meanwhile its topic may have been promoted or
     /// deleted, and the partition may have moved or got another leader.
-    fn place_of(&self, trim: &MirrorTrim) -> Result<CheckedBatch, ProduceOutcome> {
+    fn place_of(&self, trim: &MirrorTrim) -> Result<Checked, ProduceOutcome> {
         let topic =
             self.catalog.topic_by_id(&trim.topic).ok_or(ProduceOutcome::UnknownPartition)?;
         if !topic.config.is_mirror {
@@ -100,8 +100,8 @@ impl Produce<'_> {
             let group = self.groups.index(placement.group)?;
             let log = &self.groups.at(group).log;
             let slot = log.partitions.slot(trim.key).filter(|_| placement.key == trim.key)?;
-            log.is_serving().then(|| CheckedBatch::at(group, slot, placement))
+            log.is_serving().then(|| Checked::at(group, slot, placement))
         };
-        Ok(CheckedBatch { is_mirrored: true, ..find().ok_or(ProduceOutcome::Elsewhere)? })
+        Ok(Checked { is_mirrored: true, ..find().ok_or(ProduceOutcome::Elsewhere)? })
     }
 }

@@ -23,7 +23,7 @@ use crate::metadata::{Catalog, Topic};
 use crate::shard::api::produce::answers::{
     LastTemplate, LeaderFinder, encode_appended, encode_multi, encode_outcome, encode_refusal,
 };
-use crate::shard::api::produce::checks::CheckedBatch;
+use crate::shard::api::produce::checks::Checked;
 use crate::shard::api::produce::held::{BatchOrigin, HeldRequests};
 use crate::shard::api::produce::mirror_trims::MirrorTrim;
 use crate::shard::api::transactions::Refusals;
@@ -244,14 +244,7 @@ impl<'a> Produce<'a> {
                     checked.ack_level,
                 );
                 let records = frame_at.start + records.start..frame_at.start + records.end;
-                self.enqueue(
-                    now.time,
-                    wanted,
-                    read,
-                    records,
-                    CheckedBatch { order, ..checked },
-                    answer,
-                );
+                self.enqueue(now.time, wanted, read, records, Checked { order, ..checked }, answer);
             }
             // The batch must wait for the check of its schemas. Only the code for requests with
             // several batches can wait for that, so the request goes there.
@@ -391,7 +384,7 @@ impl<'a> Produce<'a> {
                             wanted,
                             frame,
                             records,
-                            CheckedBatch { order, ..checked },
+                            Checked { order, ..checked },
                             answer,
                         );
                     }
@@ -477,7 +470,7 @@ impl<'a> Produce<'a> {
         wanted: ProduceOptions,
         read: &Bytes,
         records: Range<usize>,
-        checked: CheckedBatch,
+        checked: Checked,
         answer: ProduceAnswer,
     ) {
         let deadline = match checked.ack_level {

@@ -1,7 +1,7 @@
 //! The batches of the built-in schema registry. They use the same code as a mirror's batches, which
 //! is a compare-and-append: a batch is only appended if the log ends where its sender expects.
 
-use super::checks::CheckedBatch;
+use super::checks::Checked;
 use super::{Produce, ProduceOptions};
 use crate::metadata::PartitionPlacement;
 use crate::shard::log::outcome::ProduceOutcome;
@@ -40,8 +40,7 @@ impl Produce<'_> {
         let copied_range = copied_range.finish();
         mirror::check(&copied_range)
             .map_err(|why| ProduceOutcome::Refused(ErrorCode::INVALID_RECORD, why))?;
-        let checked =
-            CheckedBatch { is_mirrored: true, ..CheckedBatch::at(group, slot, placement) };
+        let checked = Checked { is_mirrored: true, ..Checked::at(group, slot, placement) };
         let wanted = ProduceOptions { acks: MIRROR_ACKS, wait_ms: SCHEMA_LOG_TIMEOUT_MS };
         let answer = ProduceAnswer::Registry(number);
         self.enqueue(now.time, wanted, &copied_range, 0..copied_range.len(), checked, answer);

@@ -9,7 +9,7 @@ use crate::shard::api::transactions::codes::{code_of, protocol_of, sentence_of};
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::log::outcome::ProduceOutcome::{self, NoSpace, Refused};
 use crate::shard::replication::groups::GroupIndex;
-use crate::transactions::{Enrolment, Pass, Producer, TransactionPart};
+use crate::transactions::{Enrolment, Part, Pass, Producer};
 use hutong_protocol::kafka::decode_error::DecodeError;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
@@ -66,7 +66,7 @@ impl Produce<'_> {
         let log = &mut self.groups.at_mut(group).log;
         let producer = Producer { id: batch.producer_id, epoch: batch.producer_epoch };
         let protocol = protocol_of(header);
-        let parts = &[TransactionPart::Partition(placement.first_key)];
+        let parts = &[Part::Partition(placement.first_key)];
         let enrolment = Enrolment { id, producer, protocol, parts };
         match admitted(log, &enrolment, self.refusals) {
             Ok((_, pass)) => Ok(pass),

@@ -11,7 +11,7 @@ use super::taken::Taken;
 use crate::metadata::access::quota::QuotaKey;
 use crate::queues::{Owner, QueueRefusal, Want};
 use crate::replicated::Caller;
-use crate::shard::api::fetch::{BrokerReadResult, Response};
+use crate::shard::api::fetch::{ReadResult, Response};
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::api::api_index;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -43,7 +43,7 @@ pub(super) struct Call {
     pub group: Rc<str>,
     pub owner: Owner,
     /// The request's partitions, sorted by topic and partition.
-    pub parts: Vec<SharePart>,
+    pub parts: Vec<Part>,
     /// Until when the request waits for records.
     pub deadline: Time,
     pub records_left: usize,
@@ -70,7 +70,7 @@ pub(super) struct Call {
 
 /// One partition of a share request.
 #[derive(Debug)]
-pub(super) struct SharePart {
+pub(super) struct Part {
     pub named: NamedPartition,
     pub raft_group: Option<RaftGroupId>,
     /// The reason why the partition can't be read, if there is one.
@@ -82,20 +82,9 @@ pub(super) struct SharePart {
     pub taken: Taken,
 }
 
-impl SharePart {
-    pub fn new(
-        named: NamedPartition,
-        raft_group: Option<RaftGroupId>,
-        error: ErrorCode,
-    ) -> SharePart {
-        SharePart {
-            named,
-            raft_group,
-            error,
-            is_read: false,
-            acknowledged: None,
-            taken: Taken::new(),
-        }
+impl Part {
+    pub fn new(named: NamedPartition, raft_group: Option<RaftGroupId>, error: ErrorCode) -> Part {
+        Part { named, raft_group, error, is_read: false, acknowledged: None, taken: Taken::new() }
     }
 }
 
@@ -268,7 +257,7 @@ impl Sharing<'_> {
     }
 
     /// Resumes a request whose read is done.
-    pub(super) fn on_found(&mut self, caller: Caller, found: Result<BrokerReadResult, ErrorCode>) {
+    pub(super) fn on_found(&mut self, caller: Caller, found: Result<ReadResult, ErrorCode>) {
         let Some(Phase::Reading(reading)) = self.phase(caller) else { return };
         let reading = reading.clone();
         let mut call = self.take(caller).expect("it was just seen");
@@ -370,7 +359,7 @@ impl Sharing<'_> {
             if is_open { part.taken.seal() } else { part.taken = Taken::new() }
         }
         self.count_reads(call);
-        let has_changed = |part: &SharePart| !part.error.is_none() || part.taken.bytes() > 0;
+        let has_changed = |part: &Part| !part.error.is_none() || part.taken.bytes() > 0;
         call.parts.retain(|part| part.acknowledged.is_some() || has_changed(part));
         let key = QuotaKey::FetchedBytes;
         let now = self.now.time;
@@ -428,7 +417,7 @@ impl Sharing<'_> {
         }
     }
 
-    fn in_response<'p>(&self, part: &'p SharePart) -> SharePartition<'p> {
+    fn in_response<'p>(&self, part: &'p Part) -> SharePartition<'p> {
         let has_moved = part.error == ErrorCode::NOT_LEADER_OR_FOLLOWER;
         let (topic_id, partition) = part.named;
         let topic = if has_moved { self.catalog.topic_by_id(&topic_id) } else { None };

@@ -10,9 +10,9 @@ use super::calls::{Call, Phase};
 use super::opened::Opener;
 use super::spot::{NamedPartition, Spot, Start};
 use super::taken::{Batch, Delivery};
-use crate::queues::{Env, Live, NextRead, QueueReadKind, Want};
+use crate::queues::{Env, Kind, Live, NextRead, Want};
 use crate::replicated::Caller;
-use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, ReadFor, Worker};
+use crate::shard::api::fetch::{Read, ReadFor, ReadResult, Worker};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::kafka::slice::OpenBatch;
@@ -86,11 +86,7 @@ impl Sharing<'_> {
     }
 
     /// The next read for a request at its current partition, if there is anything to read.
-    fn next_read(
-        &mut self,
-        caller: Caller,
-        call: &mut Call,
-    ) -> Option<(ShareReadPurpose, BrokerRead)> {
+    fn next_read(&mut self, caller: Caller, call: &mut Call) -> Option<(ShareReadPurpose, Read)> {
         let at = call.at();
         let group = call.group.clone();
         let part = &mut call.parts[at];
@@ -118,13 +114,8 @@ impl Sharing<'_> {
         }
         let place = spot.place;
         let committed_only = spot.config.committed_only;
-        let read = |offsets, bytes_max, since| BrokerRead {
-            place,
-            offsets,
-            bytes_max,
-            committed_only,
-            since,
-        };
+        let read =
+            |offsets, bytes_max, since| Read { place, offsets, bytes_max, committed_only, since };
         match self.start_of(&spot)? {
             Start::Begun => {}
             Start::Ahead => return None,
@@ -134,10 +125,8 @@ impl Sharing<'_> {
                 return None;
             }
             Start::Search { from, timestamp } => {
-                let read = BrokerRead {
-                    committed_only: false,
-                    ..read(from..i64::MAX, None, Some(timestamp))
-                };
+                let read =
+                    Read { committed_only: false, ..read(from..i64::MAX, None, Some(timestamp)) };
                 return Some((ShareReadPurpose::Start, read));
             }
         }
@@ -153,8 +142,8 @@ impl Sharing<'_> {
         let step = self.step_of(&spot, &group, call.want.as_ref()?)?;
         let delayed_range_bytes = self.config.memory.queues.delayed_range_bytes;
         let bytes_max = match step.kind {
-            QueueReadKind::Wake => None,
-            QueueReadKind::Classify | QueueReadKind::Keys => Some(delayed_range_bytes),
+            Kind::Wake => None,
+            Kind::Classify | Kind::Keys => Some(delayed_range_bytes),
             _ if step.is_wide => Some(delayed_range_bytes.min(call.bytes_left)),
             _ => Some(call.bytes_left),
         };
@@ -216,7 +205,7 @@ impl Sharing<'_> {
     fn opened_for(
         &self,
         reading: &ShareReadPurpose,
-        read: &BrokerRead,
+        read: &Read,
     ) -> Option<(NextRead, Vec<Rc<OpenBatch>>)> {
         let step = match reading {
             ShareReadPurpose::Step(step) if step.kind.delivers() => step,
@@ -255,7 +244,7 @@ impl Sharing<'_> {
         &mut self,
         call: &mut Call,
         reading: ShareReadPurpose,
-        found: Result<BrokerReadResult, ErrorCode>,
+        found: Result<ReadResult, ErrorCode>,
     ) -> Option<u64> {
         let at = call.at();
         let found = match found {
@@ -310,8 +299,8 @@ impl Sharing<'_> {
             if !live.knows(&step) || covered.is_empty() || spot.config.is_paused {
                 return None;
             }
-            let is_delayed = env.rules.delay_ms > 0
-                && matches!(step.kind, QueueReadKind::New | QueueReadKind::Classify);
+            let is_delayed =
+                env.rules.delay_ms > 0 && matches!(step.kind, Kind::New | Kind::Classify);
             let latest = env.now.wallclock.0.saturating_sub(env.rules.delay_ms);
             let is_young = |header: &BatchHeader| {
                 is_delayed && header.max_timestamp > latest && !header.is_control()
@@ -321,7 +310,7 @@ impl Sharing<'_> {
             covered.end = young.map_or(covered.end, |young| young.base_offset);
             let batches = batches.take_while(|batch| !is_young(&batch.header()));
             let goes_on = match step.kind {
-                QueueReadKind::Classify | QueueReadKind::Wake | QueueReadKind::Keys => {
+                Kind::Classify | Kind::Wake | Kind::Keys => {
                     Some(live.classify(env, &step, covered, batches.filter_map(Batch::stored)))
                 }
                 _ => {
@@ -359,7 +348,7 @@ fn screen<'b>(
     batches: impl Iterator<Item = Batch<'b>>,
 ) -> (i64, u64) {
     let mut bytes = 0;
-    if step.kind != QueueReadKind::New || !env.rules.has_due_times {
+    if step.kind != Kind::New || !env.rules.has_due_times {
         return (i64::MAX, bytes);
     }
     for batch in batches {

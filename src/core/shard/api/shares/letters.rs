@@ -5,7 +5,7 @@ use super::Sharing;
 use super::spot::Spot;
 use crate::metadata::{Command, Destination, NewLetterTopic, Topic};
 use crate::queues::{LetterSource, Letters, QueueId};
-use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, ReadFor};
+use crate::shard::api::fetch::{Read, ReadFor, ReadResult};
 use crate::shard::boundary::output::{LogLevel, Output};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::ENTRY_BYTES_TARGET;
@@ -155,7 +155,7 @@ impl<'a> Sharing<'a> {
 
     /// Reads a queue's next records that wait for a dead letter. `None` if no letters can be
     /// written for the queue now, and `Some(None)` if the result comes later.
-    fn read_dying(&mut self, id: QueueId) -> Option<Option<Result<BrokerReadResult, ErrorCode>>> {
+    fn read_dying(&mut self, id: QueueId) -> Option<Option<Result<ReadResult, ErrorCode>>> {
         let spot = Spot::of_queue(self.catalog, id)?;
         let (offsets, log_start) = spot.with(self.groups, self.now, |live, env| {
             if !env.rules.has_letters {
@@ -172,16 +172,14 @@ impl<'a> Sharing<'a> {
             }
         };
         if !spot.copies_into(topic) {
-            return Some(Some(Ok(BrokerReadResult::nothing(offsets))));
+            return Some(Some(Ok(ReadResult::nothing(offsets))));
         } else if offsets.start < log_start {
-            return Some(Some(Ok(BrokerReadResult::nothing(
-                offsets.start..offsets.end.min(log_start),
-            ))));
+            return Some(Some(Ok(ReadResult::nothing(offsets.start..offsets.end.min(log_start)))));
         }
         let place = spot.place;
         let bytes_max = Some(ENTRY_BYTES_TARGET);
         let now = self.now.time;
-        let read = BrokerRead { place, offsets, bytes_max, committed_only: false, since: None };
+        let read = Read { place, offsets, bytes_max, committed_only: false, since: None };
         let (fetches, mut context) = self.fetching();
         Some(fetches.read_for_broker(now, ReadFor::Letters(place.group, id), read, &mut context))
     }
@@ -191,7 +189,7 @@ impl<'a> Sharing<'a> {
         &mut self,
         raft_group: RaftGroupId,
         id: QueueId,
-        found: Result<BrokerReadResult, ErrorCode>,
+        found: Result<ReadResult, ErrorCode>,
     ) {
         self.state.maintenance.reading.remove(&raft_group);
         // The bucket is slow, but its read goes on. The queue is retried right after the other

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::Sharing;
 use crate::metadata::{Catalog, Command, ShareChange, name};
 use crate::queues::QueueRefusal;
-use crate::queues::members::{CoordinatorStart, Heartbeat, ShareMember, ShareMembers};
+use crate::queues::members::{CoordinatorStart, Heartbeat, Members, ShareMember};
 use crate::shard::api::admin::error_code;
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::access::rights::Rights;
@@ -77,7 +77,7 @@ pub(super) fn route<'g>(
     groups: &'g RaftGroups,
     rights: Rights<'_>,
     id: &str,
-) -> Result<(&'g Log, &'g ShareMembers), QueueRefusal> {
+) -> Result<(&'g Log, &'g Members), QueueRefusal> {
     rights
         .group(id)
         .map_err(|code| (code, "No ACL allows this client to do that with the share group."))?;

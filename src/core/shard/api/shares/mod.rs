@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::metadata::{Catalog, Command};
 use crate::queues::QueueLeader;
-use crate::queues::members::{CoordinatorStart, ShareMembers};
+use crate::queues::members::{CoordinatorStart, Members};
 use crate::replicated::Caller;
 use crate::shard::api::fetch::{FetchContext, Fetches, ReadFor};
 use crate::shard::api::random::Random;
@@ -199,7 +199,7 @@ impl<'a> Sharing<'a> {
         self.state.led.clear();
         for log in self.groups.iter_mut().map(|group| &mut group.log) {
             if log.lead(|log, _| {
-                QueueLeader::recover(&log.stores.queues, ShareMembers::new(since), bounds)
+                QueueLeader::recover(&log.stores.queues, Members::new(since), bounds)
             }) {
                 gone.push(log.id);
             }

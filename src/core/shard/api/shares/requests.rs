@@ -6,7 +6,7 @@ use kafka_protocol::messages::{GroupId, ShareAcknowledgeRequest, ShareFetchReque
 use kafka_protocol::protocol::StrBytes;
 
 use super::Sharing;
-use super::calls::{Call, SharePart};
+use super::calls::{Call, Part};
 use super::members::check_ids;
 use super::spot::{NamedPartition, Spot, Start};
 use crate::metadata::PartitionPlacement;
@@ -216,7 +216,7 @@ impl Sharing<'_> {
 
     /// One partition of a share request, with the reason why this shard can't serve it, if there is
     /// one.
-    pub(super) fn part_of(&mut self, named: NamedPartition) -> SharePart {
+    pub(super) fn part_of(&mut self, named: NamedPartition) -> Part {
         let (topic_id, partition) = named;
         let topic = self.catalog.topic_by_id(&topic_id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
         let found = topic.and_then(|topic| {
@@ -232,7 +232,7 @@ impl Sharing<'_> {
             Ok(place) if !is_open(&place) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             _ => found.err().unwrap_or_default(),
         };
-        SharePart::new(named, found.ok().map(|place| place.group), error)
+        Part::new(named, found.ok().map(|place| place.group), error)
     }
 
     fn acknowledge_all(&mut self, caller: Caller, call: &mut Call, said: &Said<'_>, flags: Flags) {
@@ -304,7 +304,7 @@ impl Sharing<'_> {
             let known = call.parts[..acknowledged].binary_search_by_key(&named, |part| part.named);
             match known {
                 Ok(at) => call.parts[at].is_read = true,
-                Err(_) => call.parts.push(SharePart { is_read: true, ..self.part_of(named) }),
+                Err(_) => call.parts.push(Part { is_read: true, ..self.part_of(named) }),
             }
         }
         call.parts.sort_by_key(|part| part.named);

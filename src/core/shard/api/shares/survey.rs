@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Sharing;
 use super::spot::Spot;
 use crate::queues::{Bound, CountingRead, KeyBacklog, Oldest, QueueId};
-use crate::shard::api::fetch::{BrokerRead, BrokerReadResult, ReadFor};
+use crate::shard::api::fetch::{Read, ReadFor, ReadResult};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::limits::QueueBounds;
@@ -46,7 +46,7 @@ enum QueueWarning {
 #[derive(Debug)]
 struct PlannedRead {
     queue: QueueId,
-    read: BrokerRead,
+    read: Read,
     /// The records that the read is to count. `None` if it samples the queue's oldest record.
     count: Option<CountingRead>,
 }
@@ -133,7 +133,7 @@ impl Sharing<'_> {
         let is_idle = self.state.lines.get_mut(spot.named(), spot.group).is_none();
         let survey = &mut self.state.survey;
         let place = spot.place;
-        let read = |offsets, bytes_max, committed_only| BrokerRead {
+        let read = |offsets, bytes_max, committed_only| Read {
             place,
             offsets,
             bytes_max,
@@ -163,10 +163,7 @@ impl Sharing<'_> {
     }
 
     /// Handles the result of the survey's current read. Returns how many bytes were examined.
-    pub(super) fn on_surveyed(
-        &mut self,
-        found: Result<BrokerReadResult, ErrorCode>,
-    ) -> Option<usize> {
+    pub(super) fn on_surveyed(&mut self, found: Result<ReadResult, ErrorCode>) -> Option<usize> {
         let survey = &mut self.state.survey;
         survey.is_reading = false;
         let PlannedRead { queue: id, read, count } = survey.reads.pop()?;
@@ -186,7 +183,7 @@ impl Sharing<'_> {
             if let Some(rest) = rest
                 && survey.bytes < QUEUE_BYTES_MAX
             {
-                let read = BrokerRead { offsets: rest.offsets.clone(), ..read };
+                let read = Read { offsets: rest.offsets.clone(), ..read };
                 survey.reads.push(PlannedRead { queue: id, read, count: Some(rest) });
             }
             bytes

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::Transacting;
 use super::codes::code_of;
-use super::waiting::{Reply, WaitingTransactionRequest};
+use super::waiting::{Reply, WaitingCall};
 use crate::metadata::PartitionPlacement;
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::transactions::Producer;
@@ -88,7 +88,7 @@ impl Transacting<'_> {
         let missing = aborting.is_done.keys().map(|(group, _)| *group).collect();
         let reply = Reply::Abort(aborting);
         let until = self.now.time.after_ms(TRANSACTION_WAIT_MS);
-        self.wait_or_respond(WaitingTransactionRequest { request_context, reply, missing, until });
+        self.wait_or_respond(WaitingCall { request_context, reply, missing, until });
     }
 
     /// Aborts a producer's open transaction. With `start`, only if it begins at that offset.

@@ -13,12 +13,12 @@ use kafka_protocol::messages::{
 
 use super::Transacting;
 use super::codes::protocol_of;
-use super::waiting::{Attempt, Reply, WaitingTransactionRequest};
+use super::waiting::{Attempt, Reply, WaitingCall};
 use crate::metadata::PartitionPlacement;
 use crate::shard::api::fetch::place;
 use crate::shard::api::producer_ids::BLOCK_WAIT_MAX;
 use crate::shard::boundary::request_ids::RequestContext;
-use crate::transactions::{Caller, EndRequest, Enrolment, Producer, Protocol, TransactionPart};
+use crate::transactions::{Caller, EndRequest, Enrolment, Part, Producer, Protocol};
 use hutong_protocol::kafka::admin_fields::began_of;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::TRANSACTION_WAIT_MS;
@@ -37,7 +37,7 @@ const CLOSE_WAIT_MS: u32 = 500;
 struct Added<'a> {
     id: &'a str,
     producer: Producer,
-    parts: BTreeSet<(RaftGroupId, TransactionPart)>,
+    parts: BTreeSet<(RaftGroupId, Part)>,
     /// A time up to which none of the partitions had ever moved to another Raft group, if one is
     /// known.
     unmoved_at: Option<Time>,
@@ -128,8 +128,7 @@ impl Transacting<'_> {
             let partitions = topic.partitions.iter().map(|number| {
                 let found = allowed.and_then(|()| self.placement(&topic.name, *number));
                 if let Ok(placement) = found {
-                    parts
-                        .insert((placement.group, TransactionPart::Partition(placement.first_key)));
+                    parts.insert((placement.group, Part::Partition(placement.first_key)));
                     unmoved_at.take_if(|_| placement.has_moved());
                 }
                 coordinator =
@@ -162,7 +161,7 @@ impl Transacting<'_> {
         let coordinator = coordinator
             .and_then(|coordinator| self.rights.group(&request.group_id).map(|()| coordinator));
         let group = self.catalog.coordinator_of(&request.group_id);
-        let parts = BTreeSet::from([(group, TransactionPart::Offsets(group))]);
+        let parts = BTreeSet::from([(group, Part::Offsets(group))]);
         let added = Added { id, producer, parts, unmoved_at: Some(self.now.time) };
         self.add(request_context, Reply::AddOffsets, coordinator, added);
     }
@@ -179,8 +178,7 @@ impl Transacting<'_> {
             Ok(coordinator) => coordinator,
             Err(code) => return self.respond(request_context, reply, Err(code)),
         };
-        let (mut groups, parts): (Vec<RaftGroupId>, Vec<TransactionPart>) =
-            parts.into_iter().unzip();
+        let (mut groups, parts): (Vec<RaftGroupId>, Vec<Part>) = parts.into_iter().unzip();
         groups.dedup();
         let caller = self.wait_for(coordinator, request_context, reply);
         let enrolment = Enrolment { id, producer, protocol: Protocol::V1, parts: &parts };
@@ -270,8 +268,7 @@ impl Transacting<'_> {
         }
         let reply = Reply::Watch(frame.clone());
         let until = self.now.time.after_ms(CLOSE_WAIT_MS);
-        let waiting =
-            WaitingTransactionRequest { request_context, reply, missing: vec![coordinator], until };
+        let waiting = WaitingCall { request_context, reply, missing: vec![coordinator], until };
         self.state.wait(waiting, self.connections);
         true
     }
@@ -284,10 +281,7 @@ impl Transacting<'_> {
     ) -> Caller {
         let missing = vec![coordinator];
         let until = self.now.time.after_ms(TRANSACTION_WAIT_MS);
-        self.state.wait(
-            WaitingTransactionRequest { request_context, reply, missing, until },
-            self.connections,
-        )
+        self.state.wait(WaitingCall { request_context, reply, missing, until }, self.connections)
     }
 
     /// Like `wait_for`, unless the request needs a new producer id and the shard has none left.
@@ -313,7 +307,7 @@ impl Transacting<'_> {
             let reply = Reply::Resume(frame.clone(), Vec::new());
             let missing = Vec::new();
             let until = self.now.time + BLOCK_WAIT_MAX;
-            let waiting = WaitingTransactionRequest { request_context, reply, missing, until };
+            let waiting = WaitingCall { request_context, reply, missing, until };
             let caller = self.state.wait(waiting, self.connections);
             self.state.without_id.push(caller);
         }

@@ -12,14 +12,14 @@ use kafka_protocol::messages::{
     DescribeTransactionsResponse, ListTransactionsRequest, ListTransactionsResponse, ProducerId,
 };
 
-use super::waiting::{Reply, WaitingTransactionRequest};
+use super::waiting::{Reply, WaitingCall};
 use super::{Transacting, text};
 use crate::coordinator::modern::pattern::{Pattern, WORK_MAX};
 use crate::metadata::{Catalog, PartitionPlacement};
 use crate::partition::producers::NO_MARKER;
 use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::access::rights::Rights;
-use crate::transactions::{Phase, StoredId, TransactionPart};
+use crate::transactions::{Part, Phase, StoredId};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -59,8 +59,8 @@ impl Describing {
         catalog: &Catalog,
     ) -> TransactionState {
         let keys = parts.iter().filter_map(|part| match part {
-            TransactionPart::Partition(key) => Some(catalog.present_key(*key)),
-            TransactionPart::Offsets(_) => None,
+            Part::Partition(key) => Some(catalog.present_key(*key)),
+            Part::Offsets(_) => None,
         });
         self.add(state.producer.id, keys);
         let is_open = state.phase == Phase::Ongoing;
@@ -176,7 +176,7 @@ impl Transacting<'_> {
         }
         let reply = Reply::Describe(describing);
         let until = self.now.time.after_ms(DESCRIBE_WAIT_MS);
-        self.wait_or_respond(WaitingTransactionRequest { request_context, reply, missing, until });
+        self.wait_or_respond(WaitingCall { request_context, reply, missing, until });
     }
 
     /// Answers a DescribeProducers request. A partition that is named twice is described once.

@@ -7,10 +7,10 @@ use kafka_protocol::messages::TxnOffsetCommitRequest;
 
 use super::Transacting;
 use super::codes::{code_of, protocol_of};
-use super::waiting::{Attempt, Refusals, Reply, WaitingTransactionRequest};
+use super::waiting::{Attempt, Refusals, Reply, WaitingCall};
 use crate::shard::api::produce::checks::find_topic;
 use crate::shard::log::Log;
-use crate::transactions::{Enrolment, Pass, Producer, TransactionPart, TransactionRefusal};
+use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::produce::ProduceRequest;
 use hutong_protocol::kafka::record_batch::BatchHeader;
@@ -21,7 +21,7 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// The partitions or offsets that a request writes to, by Raft group.
-type PartsByGroup = BTreeMap<RaftGroupId, Vec<TransactionPart>>;
+type PartsByGroup = BTreeMap<RaftGroupId, Vec<Part>>;
 
 /// Checks that the producer's open transaction may write to these partitions or offsets of a Raft
 /// group. Returns the transaction's number, and the `Pass` that ties a queued batch to it.
@@ -32,16 +32,14 @@ pub(crate) fn admitted(
     log: &mut Log,
     enrolment: &Enrolment<'_>,
     refusals: &Refusals,
-) -> Result<(u64, Pass), TransactionRefusal> {
+) -> Result<(u64, Pass), Fault> {
     let leader = log.leaders.transactions.leader.as_mut();
     leader.and_then(|leader| leader.admitted(enrolment)).ok_or_else(|| {
         match refusals.iter().find(|(group, _)| *group == log.id) {
             Some((_, fault)) => *fault,
-            None if enrolment.id.len() > TRANSACTIONAL_ID_BYTES_MAX => {
-                TransactionRefusal::UnknownProducer
-            }
-            None if log.had_too_many_aborted() => TransactionRefusal::TooMany,
-            None => TransactionRefusal::Busy,
+            None if enrolment.id.len() > TRANSACTIONAL_ID_BYTES_MAX => Fault::UnknownProducer,
+            None if log.had_too_many_aborted() => Fault::TooMany,
+            None => Fault::Busy,
         }
     })
 }
@@ -74,10 +72,7 @@ impl Transacting<'_> {
         });
         for (placement, batch) in found.take(TRANSACTION_PARTS_MAX) {
             producer.get_or_insert(Producer { id: batch.producer_id, epoch: batch.producer_epoch });
-            parts
-                .entry(placement.group)
-                .or_default()
-                .push(TransactionPart::Partition(placement.first_key));
+            parts.entry(placement.group).or_default().push(Part::Partition(placement.first_key));
         }
         let wait_ms = u32::try_from(request.timeout_ms).unwrap_or(0).min(TRANSACTION_WAIT_MS);
         producer.is_none_or(|producer| self.enrol(attempt, id, producer, &parts, wait_ms))
@@ -94,7 +89,7 @@ impl Transacting<'_> {
     ) -> Option<Result<u64, ErrorCode>> {
         let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
         let id = request.transactional_id.as_str();
-        let parts = &[TransactionPart::Offsets(group)];
+        let parts = &[Part::Offsets(group)];
         let all = PartsByGroup::from([(group, parts.to_vec())]);
         if !self.enrol(attempt, id, producer, &all, TRANSACTION_WAIT_MS) {
             return None;
@@ -146,10 +141,7 @@ impl Transacting<'_> {
             return true;
         }
         let reply = Reply::Resume(frame.clone(), Vec::new());
-        self.state.wait(
-            WaitingTransactionRequest { request_context, reply, missing, until },
-            self.connections,
-        );
+        self.state.wait(WaitingCall { request_context, reply, missing, until }, self.connections);
         false
     }
 }

@@ -16,7 +16,7 @@ use crate::shard::cluster::view::ClusterView;
 use crate::shard::log::read_barrier::ReadBarrier;
 use crate::shard::peers::Peers;
 use crate::shard::replication::groups::RaftGroups;
-use crate::transactions::{TransactionContext, TransactionLeader};
+use crate::transactions::{Context, TransactionLeader};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
 use hutong_protocol::limits::TRANSACTIONAL_ID_BYTES_MAX;
@@ -79,14 +79,14 @@ impl Transacting<'_> {
     fn with(
         &mut self,
         group: RaftGroupId,
-        decide: impl FnOnce(&mut TransactionLeader, &mut TransactionContext<'_>),
+        decide: impl FnOnce(&mut TransactionLeader, &mut Context<'_>),
     ) {
         let Some(group) = self.groups.get_mut(group).filter(|group| !group.log.refuses_decisions())
         else {
             return;
         };
         let proof = self.read_barrier.proof(self.now).filter(|found| found.wallclock().is_some());
-        let mut context = TransactionContext {
+        let mut context = Context {
             now: self.now,
             id_expiration_ms: self.catalog.broker_config().transactions.id_expiration_ms,
             confirmed_at: proof.map(|proof| proof.at()),

@@ -16,9 +16,7 @@ use crate::shard::clients::connections::Connections;
 use crate::shard::cluster::view::ClusterView;
 use crate::shard::log::Log;
 use crate::shard::replication::groups::RaftGroups;
-use crate::transactions::{
-    Caller, Producer, TransactionAnswer, TransactionLeader, TransactionRefusal,
-};
+use crate::transactions::{Answer, Caller, Fault, Producer, TransactionLeader};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::TRANSACTION_REQUESTS_UNHELD_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
@@ -56,11 +54,11 @@ pub(super) enum Hop {
 pub struct Parked {
     pub request_context: RequestContext,
     pub frame: Bytes,
-    pub refusals: Vec<(RaftGroupId, TransactionRefusal)>,
+    pub refusals: Vec<(RaftGroupId, Fault)>,
 }
 
 /// The Raft groups that couldn't join a request's transaction, each with the reason.
-pub type Refusals = [(RaftGroupId, TransactionRefusal)];
+pub type Refusals = [(RaftGroupId, Fault)];
 
 /// An attempt to handle a request. A request that had to wait gets a second attempt, and no third.
 #[derive(Clone, Copy)]
@@ -71,7 +69,7 @@ pub(crate) struct Attempt<'a> {
     pub resumed: Option<&'a Refusals>,
 }
 
-pub(super) type WaitingTransactionRequest = waitlist::WaitingRequest<Reply>;
+pub(super) type WaitingCall = waitlist::WaitingRequest<Reply>;
 
 #[derive(Debug)]
 pub(crate) enum Reply {
@@ -83,7 +81,7 @@ pub(crate) enum Reply {
     Watch(Bytes),
     Abort(Aborting),
     Describe(Describing),
-    Resume(Bytes, Vec<(RaftGroupId, TransactionRefusal)>),
+    Resume(Bytes, Vec<(RaftGroupId, Fault)>),
 }
 
 impl Transactions {
@@ -105,11 +103,7 @@ impl Transactions {
 
     /// Lets a request wait. Several producers may share a connection, so a small request doesn't
     /// block the connection's later requests, unless too many are waiting.
-    pub(super) fn wait(
-        &mut self,
-        waiting: WaitingTransactionRequest,
-        connections: &mut Connections,
-    ) -> Caller {
+    pub(super) fn wait(&mut self, waiting: WaitingCall, connections: &mut Connections) -> Caller {
         let is_small = match &waiting.reply {
             Reply::Init | Reply::AddOffsets | Reply::End | Reply::Watch(_) => true,
             Reply::AddPartitions(response) => {
@@ -138,29 +132,20 @@ impl Transactions {
 impl Transacting<'_> {
     /// Handles the answer of a Raft group's leader to a waiting request, and responds if no other
     /// answer is missing.
-    pub(super) fn answered(
-        &mut self,
-        group: RaftGroupId,
-        caller: Caller,
-        answer: TransactionAnswer,
-    ) {
+    pub(super) fn answered(&mut self, group: RaftGroupId, caller: Caller, answer: Answer) {
         let Some(waiting) = self.state.waitlist.answered(group, caller) else { return };
-        let mut result = Err(code_of(TransactionRefusal::Busy, &waiting.request_context.header));
+        let mut result = Err(code_of(Fault::Busy, &waiting.request_context.header));
         match (&mut waiting.reply, answer) {
-            (Reply::Resume(_, refusals), TransactionAnswer::Refused(fault)) => {
-                refusals.push((group, fault))
-            }
-            (Reply::Describe(describe), TransactionAnswer::Partitions(producer, keys)) => {
+            (Reply::Resume(_, refusals), Answer::Refused(fault)) => refusals.push((group, fault)),
+            (Reply::Describe(describe), Answer::Partitions(producer, keys)) => {
                 describe.add(producer, keys)
             }
-            (Reply::Abort(abort), TransactionAnswer::Done(producer)) => {
-                abort.done(group, producer.id)
-            }
-            (_, TransactionAnswer::Done(producer)) => result = Ok(producer),
-            (_, TransactionAnswer::Refused(fault)) => {
+            (Reply::Abort(abort), Answer::Done(producer)) => abort.done(group, producer.id),
+            (_, Answer::Done(producer)) => result = Ok(producer),
+            (_, Answer::Refused(fault)) => {
                 result = Err(code_of(fault, &waiting.request_context.header))
             }
-            (_, TransactionAnswer::Partitions(..)) => {}
+            (_, Answer::Partitions(..)) => {}
         }
         if waiting.missing.is_empty() {
             self.finish(caller, result);
@@ -170,9 +155,7 @@ impl Transacting<'_> {
     /// Answers the requests whose time is up or whose leader has gone, and resumes those that have
     /// waited for producer ids.
     pub(super) fn end_waits(&mut self) {
-        for WaitingTransactionRequest { request_context, reply, .. } in
-            self.state.waitlist.take_orphans()
-        {
+        for WaitingCall { request_context, reply, .. } in self.state.waitlist.take_orphans() {
             self.respond(request_context, reply, Err(ErrorCode::NOT_COORDINATOR));
         }
         if !self.state.without_id.is_empty() && self.producer_ids.has_one() {
@@ -185,17 +168,17 @@ impl Transacting<'_> {
             let Transactions { waitlist, without_id, .. } = self.state;
             without_id.retain(|caller| waitlist.requests.contains_key(caller));
         }
-        for WaitingTransactionRequest { request_context, reply, .. } in late {
+        for WaitingCall { request_context, reply, .. } in late {
             self.respond(
                 request_context,
                 reply,
-                Err(code_of(TransactionRefusal::Busy, &request_context.header)),
+                Err(code_of(Fault::Busy, &request_context.header)),
             );
         }
     }
 
     fn finish(&mut self, caller: Caller, result: Result<Producer, ErrorCode>) {
-        if let Some(WaitingTransactionRequest { request_context, reply, .. }) =
+        if let Some(WaitingCall { request_context, reply, .. }) =
             self.state.waitlist.requests.remove(&caller)
         {
             self.respond(request_context, reply, result);
@@ -203,13 +186,13 @@ impl Transacting<'_> {
     }
 
     /// Waits for the missing answers, or responds at once if there are none.
-    pub(super) fn wait_or_respond(&mut self, waiting: WaitingTransactionRequest) {
+    pub(super) fn wait_or_respond(&mut self, waiting: WaitingCall) {
         if waiting.missing.is_empty() {
-            let WaitingTransactionRequest { request_context, reply, .. } = waiting;
+            let WaitingCall { request_context, reply, .. } = waiting;
             return self.respond(
                 request_context,
                 reply,
-                Err(code_of(TransactionRefusal::Busy, &request_context.header)),
+                Err(code_of(Fault::Busy, &request_context.header)),
             );
         }
         self.state.wait(waiting, self.connections);

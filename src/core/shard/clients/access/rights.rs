@@ -19,9 +19,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{ACL_NAME_BYTES_MAX, DENIALS_PER_TURN_MAX};
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::letters;
-use hutong_protocol::security::acl::{
-    AccessQuestion, CLUSTER_NAME, Operation, ResourceKind, WILDCARD,
-};
+use hutong_protocol::security::acl::{CLUSTER_NAME, Operation, Question, ResourceKind, WILDCARD};
 
 /// A client, and the API of its request.
 #[derive(Clone, Copy, Debug)]
@@ -240,7 +238,7 @@ impl<'a> Rights<'a> {
             && denials.len() < DENIALS_PER_TURN_MAX
         {
             let Client { principal, host, .. } = &**client;
-            let question = AccessQuestion { principal, host, operation, kind, name };
+            let question = Question { principal, host, operation, kind, name };
             let source = self.closed_source(kind, name).filter(|_| operation == Operation::Read);
             let why = match (self.catalog.access().acls.denial(question), source) {
                 (Some(acl), _) => format!("it lacks the right, because the ACL '{acl}' denies it"),

@@ -10,7 +10,7 @@ use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::request_queue::QueuedBatch;
 use crate::shard::log::transactions::{Edge, TransactionEnd};
-use crate::transactions::{Ending, Outcome, TransactionLeader, TransactionRefusal};
+use crate::transactions::{Ending, Fault, Outcome, TransactionLeader};
 use hutong_protocol::kafka::control_batch::{MARKER_BYTES, Marker};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
@@ -72,7 +72,7 @@ pub(super) fn place_batch(
     };
     match leader.may_write(producer_id, pass, key) {
         Ok(()) => {}
-        Err(TransactionRefusal::TooMany) => {
+        Err(Fault::TooMany) => {
             return BatchFate::Refused(ProduceOutcome::Refused(
                 ErrorCode::POLICY_VIOLATION,
                 TOO_WIDE,

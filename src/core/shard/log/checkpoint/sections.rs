@@ -120,7 +120,7 @@ fn decode_section(tag: u32, mut section: Reader<'_>, into: &mut Checkpoint) -> R
 mod tests {
     use super::super::{HEADER_BYTES, decode};
     use super::*;
-    use crate::coordinator::GroupRecord;
+    use crate::coordinator::Record;
     use crate::journal::format::checksum;
     use crate::partition::Partition;
     use crate::partition::index::RunPlace;
@@ -144,7 +144,7 @@ mod tests {
         partition.begin_transaction(7, offset);
         partition.commit(Offset(1));
         checkpoint.partitions.insert(partition);
-        let state = GroupRecord::Modern { group: "g".into(), records: Vec::new() };
+        let state = Record::Modern { group: "g".into(), records: Vec::new() };
         checkpoint.stores.consumer_groups.apply(state);
         checkpoint.stores.transactions.apply(transactions::TransactionRecord::Opened(Opened {
             id: "a".into(),

@@ -69,7 +69,7 @@ pub enum AdminCall {
     /// nodes. `level` is the newest level that it can follow.
     Join { cluster_id: String, node: NodeId, level: FeatureLevel },
     /// Changes the cluster's nodes or groups.
-    Change(LayoutChange),
+    Change(Change),
     /// Raises the cluster to this level. Only the leader of group 0 can do that.
     Raise { to: FeatureLevel },
     /// Asks where the partitions of a group end, beginning with the slot `from`.
@@ -100,7 +100,7 @@ pub enum AdminCall {
 
 /// A change of the cluster's nodes or groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LayoutChange {
+pub enum Change {
     /// Adds a node, or changes its address.
     Add { node: NodeId, host: String, port: u16 },
     /// Removes a node. Its groups move to other nodes.
@@ -140,32 +140,32 @@ pub struct Formation {
     pub level: FeatureLevel,
 }
 
-impl LayoutChange {
+impl Change {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            LayoutChange::Add { node, host, port } => {
+            Change::Add { node, host, port } => {
                 put_node(ADD, *node, out);
                 put_text(host, out);
                 out.extend(port.to_le_bytes());
             }
-            LayoutChange::Remove { node } => put_node(REMOVE, *node, out),
-            LayoutChange::CancelRemoval { node } => put_node(CANCEL_REMOVAL, *node, out),
-            LayoutChange::Forget { node } => put_node(FORGET, *node, out),
-            LayoutChange::Drain { node, drains } => {
+            Change::Remove { node } => put_node(REMOVE, *node, out),
+            Change::CancelRemoval { node } => put_node(CANCEL_REMOVAL, *node, out),
+            Change::Forget { node } => put_node(FORGET, *node, out),
+            Change::Drain { node, drains } => {
                 put_node(DRAIN, *node, out);
                 out.push(u8::from(*drains));
             }
-            LayoutChange::AddGroups { count, copies } => {
+            Change::AddGroups { count, copies } => {
                 out.push(ADD_GROUPS);
                 out.extend(count.to_le_bytes());
                 out.extend(copies.to_le_bytes());
             }
-            LayoutChange::Transfer { group, to } => {
+            Change::Transfer { group, to } => {
                 out.push(TRANSFER);
                 out.extend(group.0.to_le_bytes());
                 out.extend(to.0.to_le_bytes());
             }
-            LayoutChange::BalanceLoads { epoch, loads } => {
+            Change::BalanceLoads { epoch, loads } => {
                 out.push(BALANCE_LOADS);
                 out.extend(epoch.to_le_bytes());
                 put_loads(loads, out);
@@ -185,32 +185,28 @@ impl LayoutChange {
         loads: &Loads,
     ) -> Result<Layout, AdminRefusal> {
         Ok(match self {
-            LayoutChange::Add { node, host, port } => {
-                layout.with_node(*node, host, *port, loads)?
-            }
-            LayoutChange::Remove { node } => layout.without_node(*node, is_up, state_of, loads)?,
-            LayoutChange::CancelRemoval { node } => {
-                layout.keeping(*node, is_up, state_of, loads)?
-            }
-            LayoutChange::Forget { node } => layout.forgetting(*node)?,
-            LayoutChange::Drain { node, drains } => layout.draining(*node, *drains, loads)?,
-            LayoutChange::Transfer { group, to } => match layout.preferring(*group, *to) {
+            Change::Add { node, host, port } => layout.with_node(*node, host, *port, loads)?,
+            Change::Remove { node } => layout.without_node(*node, is_up, state_of, loads)?,
+            Change::CancelRemoval { node } => layout.keeping(*node, is_up, state_of, loads)?,
+            Change::Forget { node } => layout.forgetting(*node)?,
+            Change::Drain { node, drains } => layout.draining(*node, *drains, loads)?,
+            Change::Transfer { group, to } => match layout.preferring(*group, *to) {
                 Ok(_) if !is_up(*to) => {
                     Err(format!("node {to} can't be reached, so it can't lead Raft group {group}"))
                 }
                 next => next,
             }?,
-            LayoutChange::AddGroups { count, copies } => {
+            Change::AddGroups { count, copies } => {
                 let copies = match copies {
                     0 => layout.copies_usual(),
                     copies => usize::from(*copies),
                 };
                 layout.with_groups(*count, copies, is_up)?
             }
-            LayoutChange::BalanceLoads { epoch, .. } if *epoch != layout.epoch => {
+            Change::BalanceLoads { epoch, .. } if *epoch != layout.epoch => {
                 return Err(CatalogError::LayoutChanged.refusal());
             }
-            LayoutChange::BalanceLoads { loads, .. } => layout.balanced(is_up, loads)?,
+            Change::BalanceLoads { loads, .. } => layout.balanced(is_up, loads)?,
         })
     }
 }
@@ -296,29 +292,26 @@ impl AdminCall {
             },
             RAISE => AdminCall::Raise { to: FeatureLevel(reader.u16()?) },
             STATS => AdminCall::Stats,
-            ADD => AdminCall::Change(LayoutChange::Add {
+            ADD => AdminCall::Change(Change::Add {
                 node: node()?,
                 host: reader.text()?,
                 port: reader.u16()?,
             }),
-            REMOVE => AdminCall::Change(LayoutChange::Remove { node: node()? }),
-            FORGET => AdminCall::Change(LayoutChange::Forget { node: node()? }),
-            CANCEL_REMOVAL => AdminCall::Change(LayoutChange::CancelRemoval { node: node()? }),
+            REMOVE => AdminCall::Change(Change::Remove { node: node()? }),
+            FORGET => AdminCall::Change(Change::Forget { node: node()? }),
+            CANCEL_REMOVAL => AdminCall::Change(Change::CancelRemoval { node: node()? }),
             LOST_TOPICS => AdminCall::LostTopics { node: node()? },
-            DRAIN => {
-                AdminCall::Change(LayoutChange::Drain { node: node()?, drains: reader.u8()? != 0 })
+            DRAIN => AdminCall::Change(Change::Drain { node: node()?, drains: reader.u8()? != 0 }),
+            ADD_GROUPS => {
+                AdminCall::Change(Change::AddGroups { count: reader.u32()?, copies: reader.u16()? })
             }
-            ADD_GROUPS => AdminCall::Change(LayoutChange::AddGroups {
-                count: reader.u32()?,
-                copies: reader.u16()?,
-            }),
             TRANSFER => {
                 let group = RaftGroupId(reader.u32()?);
                 let to = NodeId(reader.u32()?);
-                AdminCall::Change(LayoutChange::Transfer { group, to })
+                AdminCall::Change(Change::Transfer { group, to })
             }
             LOADS => AdminCall::Loads,
-            BALANCE_LOADS => AdminCall::Change(LayoutChange::BalanceLoads {
+            BALANCE_LOADS => AdminCall::Change(Change::BalanceLoads {
                 epoch: reader.u64()?,
                 loads: match version {
                     // Release 0.6.0 sends this stamp if it knows of no pinned groups and no disks.
@@ -409,20 +402,20 @@ mod tests {
         for call in [
             AdminCall::Join { cluster_id: "c".into(), node, level: FeatureLevel(2) },
             AdminCall::Raise { to: FeatureLevel(2) },
-            AdminCall::Change(LayoutChange::Add { node, host: "h".into(), port: 9 }),
-            AdminCall::Change(LayoutChange::Remove { node }),
-            AdminCall::Change(LayoutChange::Forget { node }),
-            AdminCall::Change(LayoutChange::CancelRemoval { node }),
+            AdminCall::Change(Change::Add { node, host: "h".into(), port: 9 }),
+            AdminCall::Change(Change::Remove { node }),
+            AdminCall::Change(Change::Forget { node }),
+            AdminCall::Change(Change::CancelRemoval { node }),
             AdminCall::LostTopics { node },
-            AdminCall::Change(LayoutChange::BalanceLoads {
+            AdminCall::Change(Change::BalanceLoads {
                 epoch: 7,
                 loads: Loads { pinned: [RaftGroupId(1)].into(), ..Loads::default() },
             }),
-            AdminCall::Change(LayoutChange::Drain { node, drains: true }),
-            AdminCall::Change(LayoutChange::AddGroups { count: 3, copies: 0 }),
-            AdminCall::Change(LayoutChange::Transfer { group: RaftGroupId(3), to: node }),
+            AdminCall::Change(Change::Drain { node, drains: true }),
+            AdminCall::Change(Change::AddGroups { count: 3, copies: 0 }),
+            AdminCall::Change(Change::Transfer { group: RaftGroupId(3), to: node }),
             AdminCall::Ends { group: RaftGroupId(3), from: 4096 },
-            AdminCall::Change(LayoutChange::BalanceLoads {
+            AdminCall::Change(Change::BalanceLoads {
                 epoch: 7,
                 loads: Loads::of_groups(vec![Default::default()]),
             }),
@@ -461,13 +454,13 @@ mod tests {
             ),
             (
                 b"\x02\x04\0\0\0\x01\0h\x09\0",
-                change(LayoutChange::Add { node, host: "h".into(), port: 9 }),
+                change(Change::Add { node, host: "h".into(), port: 9 }),
             ),
-            (b"\x03\x04\0\0\0", change(LayoutChange::Remove { node })),
-            (b"\x04\x04\0\0\0", change(LayoutChange::Forget { node })),
-            (b"\x05\x04\0\0\0\x01", change(LayoutChange::Drain { node, drains: true })),
-            (b"\x06\x02\0\0\0\x03\0", change(LayoutChange::AddGroups { count: 2, copies: 3 })),
-            (b"\x07\x03\0\0\0\x04\0\0\0", change(LayoutChange::Transfer { group, to: node })),
+            (b"\x03\x04\0\0\0", change(Change::Remove { node })),
+            (b"\x04\x04\0\0\0", change(Change::Forget { node })),
+            (b"\x05\x04\0\0\0\x01", change(Change::Drain { node, drains: true })),
+            (b"\x06\x02\0\0\0\x03\0", change(Change::AddGroups { count: 2, copies: 3 })),
+            (b"\x07\x03\0\0\0\x04\0\0\0", change(Change::Transfer { group, to: node })),
             (b"\x08\x03\0\0\0\x09\0\0\0", AdminCall::Ends { group, from: 9 }),
             (b"\x09\x05\0", AdminCall::Raise { to: level }),
             (b"\x0a", AdminCall::Stats),
@@ -483,7 +476,7 @@ mod tests {
             assert_eq!(call.encode(), stamped(12, fields), "{call:?}");
             assert_eq!(AdminCall::decode(&stamped(11, fields)), Ok(call));
         }
-        let balance = change(LayoutChange::BalanceLoads { epoch: 7, loads: Loads::default() });
+        let balance = change(Change::BalanceLoads { epoch: 7, loads: Loads::default() });
         let fields = b"\x12\x07\0\0\0\0\0\0\0\0\0\0\0\0\0";
         assert_eq!(balance.encode(), stamped(12, fields));
         assert_eq!(AdminCall::decode(&stamped(11, &fields[..11])), Ok(balance));

@@ -3,9 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::shard::boundary::schemas::{
-    LogAnswer, LogPart, LogRequest, RegistryTopic, SchemasWriter,
-};
+use crate::shard::boundary::schemas::{LogAnswer, LogPart, LogRequest, RegistryTopic, Writer};
 use crate::shard::peers::wire::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
 
 const FIND: u8 = 0;
@@ -22,8 +20,7 @@ const REFUSED: u8 = 6;
 const RETRY: u8 = 7;
 
 /// The writers, by their numbers.
-const WRITERS: [SchemasWriter; 3] =
-    [SchemasWriter::Registry, SchemasWriter::Mirror, SchemasWriter::Clients];
+const WRITERS: [Writer; 3] = [Writer::Registry, Writer::Mirror, Writer::Clients];
 
 impl LogRequest {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -157,12 +154,7 @@ mod tests {
         let batches = Bytes::from_static(b"batches");
         let others = [
             LogAnswer::Found(None),
-            LogAnswer::Read(LogPart {
-                topic: topic(SchemasWriter::Mirror),
-                batches,
-                next: 4,
-                end: 9,
-            }),
+            LogAnswer::Read(LogPart { topic: topic(Writer::Mirror), batches, next: 4, end: 9 }),
             LogAnswer::Appended,
             LogAnswer::Overtaken,
             LogAnswer::NoSpace,

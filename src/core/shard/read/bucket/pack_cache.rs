@@ -12,7 +12,7 @@ use bytes::Bytes;
 use rustc_hash::FxHashMap;
 
 use crate::journal::buffer::Buffer;
-use crate::packs::ObjectName;
+use crate::packs::Name;
 use crate::shard::boundary::bucket::{BucketRequest, ObjectFailure};
 use crate::shard::boundary::output::Output;
 use crate::shard::read::dense::blocks::{BlockKey, BlockOf};
@@ -69,7 +69,7 @@ struct CachedBlock {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Prefetch {
     /// The pack that has the block.
-    pub name: ObjectName,
+    pub name: Name,
     pub of: BlockOf,
     /// How urgent the block is. With `None`, it is only read together with a neighbouring block
     /// that has a rank.
@@ -374,7 +374,7 @@ impl PackCache {
         read: u64,
         result: Result<Bytes, ObjectFailure>,
         outputs: &mut VecDeque<Output>,
-    ) -> Option<(ObjectName, Option<PackReadFailure>)> {
+    ) -> Option<(Name, Option<PackReadFailure>)> {
         let PackRead { mut blocks, attempt } = self.reads.remove(&read)?;
         let name = blocks[0].name;
         self.is_failing = matches!(result, Err(ObjectFailure::Away(_)));

@@ -10,7 +10,7 @@ use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::checksum_chain::Judge;
 use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
 use crate::shard::replication::snapshot_transfer::transfers::{
-    RETRY_TIMEOUT, Sending, SentPart, Snapshots, TransferStage, is_all, next_place,
+    RETRY_TIMEOUT, Sending, SentPart, Snapshots, Stage, is_all, next_place,
 };
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::limits::READ_CHUNK_BYTES;
@@ -32,8 +32,8 @@ impl RaftGroup {
     pub fn snapshot_progress(&self, node: NodeId) -> Option<SnapshotProgress> {
         let sending = self.snapshots.members.get(&node)?;
         let (start, end) = match sending.stage {
-            TransferStage::Done => return None,
-            TransferStage::Wanting(_) => (self.log.journal.start(), self.log.applied().end),
+            Stage::Done => return None,
+            Stage::Wanting(_) => (self.log.journal.start(), self.log.applied().end),
             _ => (sending.offer.start, sending.offer.until.end),
         };
         let journal = end.0.saturating_sub(start.0);
@@ -48,8 +48,8 @@ impl RaftGroup {
         let SnapshotProgress { bytes, bytes_max } = self.snapshot_progress(node)?;
         let sending = self.snapshots.members.get(&node)?;
         let (end, is_reading) = match sending.stage {
-            TransferStage::Wanting(_) => (self.log.applied().end, false),
-            TransferStage::Fed(feed) => (sending.offer.until.end, feed.reading().is_some()),
+            Stage::Wanting(_) => (self.log.applied().end, false),
+            Stage::Fed(feed) => (sending.offer.until.end, feed.reading().is_some()),
             _ => (sending.offer.until.end, self.snapshots.reads_settled_for == Some(node)),
         };
         let behind = self.log.journal.append_position().0.saturating_sub(end.0);
@@ -80,7 +80,7 @@ impl RaftGroup {
         let mut work = Vec::new();
         let Snapshots { members, metrics, .. } = &mut self.snapshots;
         for (to, sending) in members {
-            while let TransferStage::Checkpoint { at } = sending.stage
+            while let Stage::Checkpoint { at } = sending.stage
                 && sending.in_flight.len() < IN_FLIGHT_MAX
             {
                 let Some(checkpoint) = &sending.checkpoint else { break };
@@ -94,9 +94,9 @@ impl RaftGroup {
                 work.push(CatchUpWork::Part { to: *to, head, part });
                 sending.in_flight.push_back(SentPart { of, end: end as u64 });
                 sending.stage = match end == checkpoint.len() {
-                    false => TransferStage::Checkpoint { at: end as u64 },
-                    true if is_all(&sending.offer, &sending.sent) => TransferStage::Sent,
-                    true => TransferStage::Fed(Feed::new(sending.offer.start)),
+                    false => Stage::Checkpoint { at: end as u64 },
+                    true if is_all(&sending.offer, &sending.sent) => Stage::Sent,
+                    true => Stage::Fed(Feed::new(sending.offer.start)),
                 };
             }
         }
@@ -107,7 +107,7 @@ impl RaftGroup {
         let mut work = Vec::new();
         let Snapshots { members, next_read, .. } = &mut self.snapshots;
         for sending in members.values_mut() {
-            let TransferStage::Fed(feed) = &mut sending.stage else { continue };
+            let Stage::Fed(feed) = &mut sending.stage else { continue };
             if feed.reading().is_some() || sending.in_flight.len() >= IN_FLIGHT_MAX {
                 continue;
             }
@@ -156,10 +156,10 @@ impl RaftGroup {
                 let offered = self.snapshots.members.get(&from).map(|sending| sending.stage);
                 match offered {
                     // The member is still discarding its own journal.
-                    Some(TransferStage::Offered(since)) if now.since(since) < RETRY_TIMEOUT => {
+                    Some(Stage::Offered(since)) if now.since(since) < RETRY_TIMEOUT => {
                         self.snapshots.heard(from, now);
                     }
-                    Some(TransferStage::Damaged(_)) => {}
+                    Some(Stage::Damaged(_)) => {}
                     _ if term == Term(0) => self.want_confirmed(from, now),
                     _ => self.want_anew(from, discarded, now),
                 }
@@ -186,12 +186,10 @@ impl RaftGroup {
         let last = discarded.map_or(own, |index| Chain { index, end: Position(0), ..own });
         let reach = Reach { last, applied: Chain::default() };
         let known = self.snapshots.members.get_mut(&from);
-        if let Some(wanting) =
-            known.filter(|sending| matches!(sending.stage, TransferStage::Wanting(_)))
-        {
+        if let Some(wanting) = known.filter(|sending| matches!(sending.stage, Stage::Wanting(_))) {
             wanting.heard = now;
             if discarded.is_some() {
-                wanting.stage = TransferStage::Wanting(reach);
+                wanting.stage = Stage::Wanting(reach);
             }
             return;
         }
@@ -199,8 +197,7 @@ impl RaftGroup {
         self.snapshots.want(from, reach, now);
         // A member with a slow disk may get several offers before it can take one.
         if let Some(wanting) = self.snapshots.members.get_mut(&from) {
-            wanting.is_told =
-                last.is_some_and(|last| matches!(last.stage, TransferStage::Offered(_)));
+            wanting.is_told = last.is_some_and(|last| matches!(last.stage, Stage::Offered(_)));
         }
     }
 
@@ -209,7 +206,7 @@ impl RaftGroup {
     /// from now on. If that entry is committed without the member, no later leader exists.
     fn want_confirmed(&mut self, from: NodeId, now: Time) {
         let Chain { index: last, end, .. } = self.reach().last;
-        let waits = |sending: &&Sending| matches!(sending.stage, TransferStage::Wanting(_));
+        let waits = |sending: &&Sending| matches!(sending.stage, Stage::Wanting(_));
         let known =
             self.snapshots.members.get(&from).filter(waits).and_then(|sending| sending.proof);
         let proof = known.unwrap_or(LogIndex(last.0 + 1));
@@ -233,7 +230,7 @@ impl RaftGroup {
         let sending = self.snapshots.members.get_mut(&from)?;
         sending.heard = now;
         match sending.stage {
-            TransferStage::Wanting(_) | TransferStage::Done => return None,
+            Stage::Wanting(_) | Stage::Done => return None,
             _ if reach.applied.index < sending.offer.until.index => {
                 // The member doesn't take this snapshot. The transfer is dropped, and the member's
                 // next report decides what it gets.
@@ -243,7 +240,7 @@ impl RaftGroup {
             _ => {}
         }
         let took = now.since(sending.began);
-        sending.stage = TransferStage::Done;
+        sending.stage = Stage::Done;
         sending.has = sending.offer.until.end;
         sending.checkpoint = None;
         self.snapshots.metrics.sent += 1;
@@ -267,7 +264,7 @@ impl RaftGroup {
         };
         let known = self.snapshots.members.get_mut(&from).filter(|sending| {
             let same = sending.offer == progress.offer;
-            same && !matches!(sending.stage, TransferStage::Wanting(_) | TransferStage::Done)
+            same && !matches!(sending.stage, Stage::Wanting(_) | Stage::Done)
         });
         let Some(sending) = known else {
             return self.take_over(from, progress, at, now);
@@ -283,16 +280,14 @@ impl RaftGroup {
         };
         sending.in_flight.retain(|part| !taken(part));
         match sending.stage {
-            TransferStage::Offered(_) => {
+            Stage::Offered(_) => {
                 sending.go_on(progress, at);
                 self.snapshots.on_taken(from);
             }
-            TransferStage::Fed(feed) if feed.reading().is_some() => {}
+            Stage::Fed(feed) if feed.reading().is_some() => {}
             // The member only reports unasked when it has heard nothing for a while and is idle. So
             // the parts in flight were lost, and are sent again.
-            TransferStage::Checkpoint { .. } | TransferStage::Fed(_) | TransferStage::Sent
-                if unasked =>
-            {
+            Stage::Checkpoint { .. } | Stage::Fed(_) | Stage::Sent if unasked => {
                 sending.go_on(progress, at);
             }
             _ => {}
@@ -315,7 +310,7 @@ impl RaftGroup {
             // one that anybody relies on.
             return self.want_anew(from, Some(offer.until.index), now);
         }
-        let mut sending = Sending::new(TransferStage::Sent, offer, None, now);
+        let mut sending = Sending::new(Stage::Sent, offer, None, now);
         sending.has = at;
         sending.go_on(progress, at);
         self.snapshots.members.insert(from, sending);
@@ -330,7 +325,7 @@ impl RaftGroup {
     ) -> Vec<CatchUpWork> {
         let mut members = self.snapshots.members.iter();
         let found = members.find(|(_, sending)| match sending.stage {
-            TransferStage::Fed(feed) => feed.reading() == Some(read),
+            Stage::Fed(feed) => feed.reading() == Some(read),
             _ => false,
         });
         let first = match found {
@@ -350,7 +345,7 @@ impl RaftGroup {
         now: Time,
     ) -> Option<CatchUpWork> {
         let sending = self.snapshots.members.get_mut(&node)?;
-        let TransferStage::Fed(feed) = &mut sending.stage else { return None };
+        let Stage::Fed(feed) = &mut sending.stage else { return None };
         let until = sending.offer.until;
         let sent = Some(sending.sent).filter(|sent| sent.index.0 > 0);
         let judge = Judge { log: &self.log, traced: &self.checksum_chain };
@@ -359,7 +354,7 @@ impl RaftGroup {
                 sending.in_flight.push_back(SentPart { of: PartOf::Journal, end: last.end.0 });
                 sending.sent = last;
                 if is_all(&sending.offer, &last) {
-                    sending.stage = TransferStage::Sent;
+                    sending.stage = Stage::Sent;
                 }
                 sending.sent_bytes += bytes as u64;
                 self.snapshots.metrics.sent_bytes += bytes as u64;
@@ -371,7 +366,7 @@ impl RaftGroup {
             }
             Fed::Again => None,
             Fed::Unproven(place) => {
-                sending.stage = TransferStage::Damaged(now);
+                sending.stage = Stage::Damaged(now);
                 Some(CatchUpWork::Unproven(place))
             }
             Fed::Missing { .. } | Fed::Differs => self.damaged(node, now),
@@ -390,7 +385,7 @@ impl RaftGroup {
             self.snapshots.members.remove(&node);
             return None;
         }
-        sending.stage = TransferStage::Damaged(now);
+        sending.stage = Stage::Damaged(now);
         self.snapshots.kept = None;
         let sending = self.snapshots.members.get(&node)?;
         // The checksum before the first entry of the journal isn't known.
@@ -404,9 +399,9 @@ impl RaftGroup {
             verification.not_before = Time(0);
         }
         for sending in self.snapshots.members.values_mut() {
-            if matches!(sending.stage, TransferStage::Damaged(_)) {
+            if matches!(sending.stage, Stage::Damaged(_)) {
                 let at = next_place(&self.log.journal, sending);
-                sending.stage = TransferStage::Fed(Feed::new(at));
+                sending.stage = Stage::Fed(Feed::new(at));
             }
         }
     }

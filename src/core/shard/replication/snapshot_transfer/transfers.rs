@@ -84,7 +84,7 @@ pub(super) struct SentPart {
 /// The transfer to one member.
 #[derive(Debug)]
 pub(super) struct Sending {
-    pub(super) stage: TransferStage,
+    pub(super) stage: Stage,
     pub(super) offer: Offer,
     /// The checkpoint of the snapshot. `None` if another leader has already sent all of it.
     pub(super) checkpoint: Option<Bytes>,
@@ -114,7 +114,7 @@ pub(super) struct Sending {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TransferStage {
+pub(super) enum Stage {
     /// The leader waits for a checkpoint that helps the member, whose journal ends as given.
     Wanting(Reach),
     /// The member was offered the snapshot at this time.
@@ -143,12 +143,7 @@ pub(super) struct Verification {
 }
 
 impl Sending {
-    pub(super) fn new(
-        stage: TransferStage,
-        offer: Offer,
-        checkpoint: Option<Bytes>,
-        now: Time,
-    ) -> Sending {
+    pub(super) fn new(stage: Stage, offer: Offer, checkpoint: Option<Bytes>, now: Time) -> Sending {
         Sending {
             stage,
             offer,
@@ -172,23 +167,22 @@ impl Sending {
         self.in_flight.clear();
         self.sent = progress.last;
         self.stage = if progress.checkpoint < self.offer.checkpoint_bytes {
-            TransferStage::Checkpoint { at: progress.checkpoint }
+            Stage::Checkpoint { at: progress.checkpoint }
         } else if is_all(&self.offer, &progress.last) {
-            TransferStage::Sent
+            Stage::Sent
         } else {
-            TransferStage::Fed(Feed::new(at))
+            Stage::Fed(Feed::new(at))
         };
     }
 
     /// Whether the member can be offered a snapshot up to this entry now.
     fn is_helped_by(&self, until: &Chain) -> bool {
-        matches!(self.stage, TransferStage::Wanting(reach) if helps(until, &reach))
-            && !self.waits_for_reads
+        matches!(self.stage, Stage::Wanting(reach) if helps(until, &reach)) && !self.waits_for_reads
     }
 
     fn is_over(&self, now: Time) -> bool {
         match self.stage {
-            TransferStage::Damaged(since) => now.since(since) >= DAMAGE_PAUSE,
+            Stage::Damaged(since) => now.since(since) >= DAMAGE_PAUSE,
             _ => now.since(self.heard) >= SILENCE_MAX,
         }
     }
@@ -222,11 +216,10 @@ impl Snapshots {
 
     /// Notes that a member needs a snapshot. `reach` says where its journal ends.
     pub fn want(&mut self, node: NodeId, reach: Reach, now: Time) {
-        let stage = TransferStage::Wanting(reach);
-        let known =
-            self.members.get_mut(&node).filter(|sending| sending.stage != TransferStage::Done);
+        let stage = Stage::Wanting(reach);
+        let known = self.members.get_mut(&node).filter(|sending| sending.stage != Stage::Done);
         match known {
-            Some(Sending { stage: known @ TransferStage::Wanting(_), heard, .. }) => {
+            Some(Sending { stage: known @ Stage::Wanting(_), heard, .. }) => {
                 *known = stage;
                 *heard = now;
             }
@@ -246,9 +239,8 @@ impl Snapshots {
     /// Forgets that an unreachable member waits for a snapshot. It may come back with fewer entries
     /// than it has reported.
     pub(crate) fn forget_wish(&mut self, node: NodeId) {
-        self.members.retain(|of, sending| {
-            *of != node || !matches!(sending.stage, TransferStage::Wanting(_))
-        });
+        self.members
+            .retain(|of, sending| *of != node || !matches!(sending.stage, Stage::Wanting(_)));
     }
 
     /// Whether to take a checkpoint of the applied entries now. That is so if a member waits for a
@@ -266,7 +258,7 @@ impl Snapshots {
     /// journal from `start` on.
     pub fn keep(&mut self, start: impl FnOnce() -> Position, until: Chain, checkpoint: &Bytes) {
         let wants = |sending: &Sending| {
-            matches!(sending.stage, TransferStage::Wanting(_)) && !sending.waits_for_reads
+            matches!(sending.stage, Stage::Wanting(_)) && !sending.waits_for_reads
         };
         if self.members.values().any(wants) {
             let start = start();
@@ -283,9 +275,8 @@ impl Snapshots {
         // A snapshot transfer that has met a damaged entry doesn't keep the journal from being
         // trimmed. All other nodes may have trimmed that entry, so it might never be repaired, and
         // the journal would stay for ever.
-        let pins = |sending: &&Sending| {
-            !matches!(sending.stage, TransferStage::Wanting(_) | TransferStage::Damaged(_))
-        };
+        let pins =
+            |sending: &&Sending| !matches!(sending.stage, Stage::Wanting(_) | Stage::Damaged(_));
         let members = self.members.values().filter(pins);
         if self.gives_way { None } else { members.map(|sending| sending.has).chain(kept).min() }
     }
@@ -300,8 +291,8 @@ impl Snapshots {
     pub(super) fn prune(&mut self, journal: &Journal, group: &Members, now: Time) {
         self.members.retain(|node, sending| {
             let needed = match sending.stage {
-                TransferStage::Wanting(_) => journal.start(),
-                TransferStage::Damaged(_) => next_place(journal, sending),
+                Stage::Wanting(_) => journal.start(),
+                Stage::Damaged(_) => next_place(journal, sending),
                 _ => journal.entry_start(sending.has),
             };
             group.has(*node) && !sending.is_over(now) && needed >= journal.start()
@@ -319,12 +310,12 @@ impl Snapshots {
 
     /// How many members are waiting for a snapshot or receiving one.
     pub fn count(&self) -> usize {
-        self.members.values().filter(|sending| sending.stage != TransferStage::Done).count()
+        self.members.values().filter(|sending| sending.stage != Stage::Done).count()
     }
 
     /// Whether this member is waiting for a snapshot or receiving one.
     pub fn needs(&self, node: NodeId) -> bool {
-        self.members.get(&node).is_some_and(|sending| sending.stage != TransferStage::Done)
+        self.members.get(&node).is_some_and(|sending| sending.stage != Stage::Done)
     }
 
     /// Notes that a member was heard, so that its transfer doesn't time out. It may already have
@@ -332,7 +323,7 @@ impl Snapshots {
     pub fn heard(&mut self, node: NodeId, now: Time) {
         if let Some(sending) = self.members.get_mut(&node) {
             sending.heard = now;
-            if sending.stage == TransferStage::Done {
+            if sending.stage == Stage::Done {
                 self.stuck_since = None;
             }
         }
@@ -343,7 +334,7 @@ impl Snapshots {
     /// so that it can't be repaired. Then only a newer snapshot helps the member, and it gets one
     /// once this journal is trimmed as well.
     pub(crate) fn on_damage_behind(&mut self, node: NodeId) {
-        if self.members.get(&node).is_some_and(|sending| sending.stage == TransferStage::Done) {
+        if self.members.get(&node).is_some_and(|sending| sending.stage == Stage::Done) {
             self.members.remove(&node);
         }
     }
@@ -359,9 +350,7 @@ impl Snapshots {
 
     /// Whether this member waits for a checkpoint.
     pub(super) fn is_wanted_by(&self, node: NodeId) -> bool {
-        self.members
-            .get(&node)
-            .is_some_and(|sending| matches!(sending.stage, TransferStage::Wanting(_)))
+        self.members.get(&node).is_some_and(|sending| matches!(sending.stage, Stage::Wanting(_)))
     }
 
     /// Whether this member is installing a snapshot from this node, or only waits for this node to
@@ -369,8 +358,7 @@ impl Snapshots {
     pub(super) fn is_installing(&self, node: NodeId) -> bool {
         let member = self.members.get(&node);
         member.is_some_and(|sending| {
-            sending.waits_for_reads
-                || !matches!(sending.stage, TransferStage::Wanting(_) | TransferStage::Done)
+            sending.waits_for_reads || !matches!(sending.stage, Stage::Wanting(_) | Stage::Done)
         })
     }
 
@@ -382,8 +370,7 @@ impl Snapshots {
             if !sending.is_helped_by(&offer.until) {
                 continue;
             }
-            let next =
-                Sending::new(TransferStage::Offered(now), offer, Some(checkpoint.clone()), now);
+            let next = Sending::new(Stage::Offered(now), offer, Some(checkpoint.clone()), now);
             let last = std::mem::replace(sending, Sending { is_told: true, ..next });
             work.push(CatchUpWork::Offer { to: *node, offer });
             if last.is_told {

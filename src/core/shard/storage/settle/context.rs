@@ -35,7 +35,7 @@ pub(crate) enum Allowed {
 }
 
 /// The Raft group and the parts of the shard that the work on dense files borrows for one call.
-pub(crate) struct SettleContext<'a> {
+pub(crate) struct Context<'a> {
     pub now: Now,
     pub allowed: Allowed,
     /// The shard's last barrier proof, if a majority's clocks agreed with it. Nothing is compacted
@@ -54,7 +54,7 @@ pub(crate) struct SettleContext<'a> {
     pub outputs: &'a mut VecDeque<Output>,
 }
 
-impl<'a> SettleContext<'a> {
+impl<'a> Context<'a> {
     /// The journal's target size in bytes: the group's share of `--journal-bytes`, and at least one
     /// segment.
     pub fn journal_size(&self) -> u64 {
@@ -133,7 +133,7 @@ impl<'a> SettleContext<'a> {
     }
 
     /// The settings that decide how a partition's records are stored. Unlike
-    /// [`SettleContext::settings`], it also knows the copy of a moving partition, of which nothing
+    /// [`Context::settings`], it also knows the copy of a moving partition, of which nothing
     /// may be deleted.
     pub(super) fn storage_settings(&self, key: PartitionKey) -> Option<&'a TopicConfig> {
         self.settings(self.catalog.move_to(key).map_or(key, |moving| moving.from))

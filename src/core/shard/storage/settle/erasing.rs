@@ -33,7 +33,7 @@ use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::storage::settle::compaction::tombstones::cleaned_ago;
-use crate::shard::storage::settle::context::{Allowed, SettleContext};
+use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::job_slots::Proposal;
 use crate::shard::storage::settle::pauses::{PAUSE, WARNING_PAUSE};
 use hutong_protocol::limits::SEGMENTS_AHEAD;
@@ -96,7 +96,7 @@ struct ClosedSegments {
 }
 
 impl JournalErasure {
-    fn new(context: &SettleContext<'_>) -> JournalErasure {
+    fn new(context: &Context<'_>) -> JournalErasure {
         let log = &context.group.log;
         let segment_bytes = context.config.segment_bytes;
         let prepared = log.journal.append_position().0 / segment_bytes + 1 + SEGMENTS_AHEAD;
@@ -143,7 +143,7 @@ impl Eraser {
     /// Arranges for journal segments to be settled and removed, if they may have values that
     /// compaction has dropped. `last_job_until` is the position at which the last settle job was
     /// to end.
-    pub fn erase_journal(&mut self, context: &mut SettleContext<'_>, last_job_until: Position) {
+    pub fn erase_journal(&mut self, context: &mut Context<'_>, last_job_until: Position) {
         if context.allowed < Allowed::Compaction {
             return;
         }
@@ -172,7 +172,7 @@ impl Eraser {
     /// deadline has records.
     fn compacted_until(
         &mut self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         last_job_until: Position,
     ) -> Option<(Position, ControlItem)> {
         let mut shortest: Option<(i64, &Partition)> = None;
@@ -211,7 +211,7 @@ impl Eraser {
 
     /// Advances `erased_until` over the segments before `until`. A segment is only included once an
     /// applied entry on this disk follows it, and its grace period is over.
-    fn let_closed_segments_go(&mut self, context: &mut SettleContext<'_>, until: Position) {
+    fn let_closed_segments_go(&mut self, context: &mut Context<'_>, until: Position) {
         let now = context.now.time;
         let segment_bytes = context.config.segment_bytes;
         let last_byte = context.applied_on_disk().0.saturating_sub(1);
@@ -239,7 +239,7 @@ impl Eraser {
     }
 
     /// Proposes to erase the dead extents of kept segments, oldest first.
-    pub fn propose(&self, context: &mut SettleContext<'_>) -> Option<Proposal> {
+    pub fn propose(&self, context: &mut Context<'_>) -> Option<Proposal> {
         let files = Vec::from_iter(unerased(context, Position(u64::MAX)).rev());
         let is_due = !files.is_empty() && context.has_come(self.next_job);
         is_due.then(|| Proposal::start(Task::Erase(Erase::new(files)), false))
@@ -247,7 +247,7 @@ impl Eraser {
 
     /// Handles the result of a job that erases dead extents. A file that can't be erased is
     /// rewritten instead.
-    pub fn on_erased(&mut self, context: &mut SettleContext<'_>, erased: Erased) {
+    pub fn on_erased(&mut self, context: &mut Context<'_>, erased: Erased) {
         let now = context.now.time;
         for (id, result) in erased {
             // Retention may have deleted the file meanwhile.
@@ -277,7 +277,7 @@ impl Eraser {
     /// of [`outdated_files`] for all partitions.
     pub fn files_to_rewrite(
         &self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         outdated: &BTreeSet<DenseId>,
     ) -> BTreeSet<DenseId> {
         let files = self.kept_before_deadline(context).chain(with_left_values(context));
@@ -286,7 +286,7 @@ impl Eraser {
 
     /// The kept segments that may have blocks of a compacted topic from before
     /// `max.compaction.lag.ms` was set for it.
-    fn kept_before_deadline(&self, context: &SettleContext<'_>) -> impl Iterator<Item = DenseId> {
+    fn kept_before_deadline(&self, context: &Context<'_>) -> impl Iterator<Item = DenseId> {
         let files = context.group.log.settled.manifest.files();
         let last_old = self.journal.as_ref().and_then(|erasure| erasure.last_old_file);
         let old = last_old.into_iter().flat_map(|last| files.range(..=last));
@@ -295,7 +295,7 @@ impl Eraser {
 
     /// Whether a dense file must be rewritten, or its dead extents erased, to meet a topic's
     /// `max.compaction.lag.ms`.
-    pub fn is_late(&self, context: &SettleContext<'_>) -> bool {
+    pub fn is_late(&self, context: &Context<'_>) -> bool {
         let compacted = self.journal.as_ref().map(|erasure| erasure.until);
         let until = compacted.max(left_by_moves(context).map(|(until, _)| until));
         let with_old_values = context.group.log.settled.manifest.with_outdated();
@@ -313,7 +313,7 @@ impl Eraser {
 /// compaction has removed. That is due at once if the topic has a deadline, and otherwise before
 /// the tombstones of those values are dropped.
 pub(super) fn outdated_files(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     keys: impl Iterator<Item = PartitionKey>,
 ) -> BTreeSet<DenseId> {
     let mut files = BTreeSet::new();
@@ -331,7 +331,7 @@ pub(super) fn outdated_files(
 
 /// The partitions that have records and a deadline, each with its `max.compaction.lag.ms`.
 fn partitions_with_deadline<'a>(
-    context: &'a SettleContext<'_>,
+    context: &'a Context<'_>,
 ) -> impl Iterator<Item = (&'a Partition, i64)> {
     let log = &context.group.log;
     // A journal only recycles its files if no partition has `max.compaction.lag.ms`. In that case
@@ -345,14 +345,14 @@ fn partitions_with_deadline<'a>(
 
 /// The end of the segments in which moves have left values with a deadline, and a no-op control
 /// item with which a new segment can be begun.
-fn left_by_moves(context: &SettleContext<'_>) -> Option<(Position, ControlItem)> {
+fn left_by_moves(context: &Context<'_>) -> Option<(Position, ControlItem)> {
     let (until, key) = context.group.log.stores.moves.erased().max()?;
     let filler = ControlItem::about_moves(&[moves::MoveRecord::Erase(key, until)], None);
     Some((Position(until.0.next_multiple_of(context.config.segment_bytes)), filler))
 }
 
 /// The dense files in which moves have left values with a deadline.
-fn with_left_values(context: &SettleContext<'_>) -> impl Iterator<Item = DenseId> {
+fn with_left_values(context: &Context<'_>) -> impl Iterator<Item = DenseId> {
     let log = &context.group.log;
     let files = context.group.log.settled.manifest.files().iter();
     let has_deadline = |key: &PartitionKey| log.stores.moves.deadlines().contains_key(key);
@@ -360,12 +360,12 @@ fn with_left_values(context: &SettleContext<'_>) -> impl Iterator<Item = DenseId
 }
 
 /// Whether a partition has dead letters that must leave the disk when retention deletes them.
-fn has_letters_to_erase(context: &SettleContext<'_>, key: PartitionKey) -> bool {
+fn has_letters_to_erase(context: &Context<'_>, key: PartitionKey) -> bool {
     context.settings(key).is_some_and(|topic| topic.takes_letters && topic.deadline_ms().is_some())
 }
 
 /// The dense files that still hold expired dead letters which must be erased from the disk.
-fn with_expired_letters(context: &SettleContext<'_>) -> impl Iterator<Item = DenseId> {
+fn with_expired_letters(context: &Context<'_>) -> impl Iterator<Item = DenseId> {
     let files = context.group.log.settled.manifest.files().iter();
     let must_go = |key: &PartitionKey| has_letters_to_erase(context, *key);
     files.filter(move |(_, file)| file.expired.iter().any(must_go)).map(|(id, _)| *id)
@@ -374,7 +374,7 @@ fn with_expired_letters(context: &SettleContext<'_>) -> impl Iterator<Item = Den
 /// The kept segments with unerased dead extents that end by `until` and have left the journal, each
 /// with its length.
 fn unerased(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     until: Position,
 ) -> impl DoubleEndedIterator<Item = (DenseId, u64)> {
     let log = &context.group.log;

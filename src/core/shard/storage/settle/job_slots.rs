@@ -8,7 +8,7 @@ use crate::dense::jobs::Task;
 use crate::dense::{DenseJob, JobSlot};
 use crate::shard::boundary::output::Output;
 use crate::shard::peers::wire::settled::WantedRange;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::lending::lend_cache;
 use crate::shard::storage::settle::pauses::PAUSE;
 use hutong_protocol::model::failure::IoFailure;
@@ -94,7 +94,7 @@ impl JobSlots {
     }
 
     /// Hands a job to the runtime.
-    pub fn start(&mut self, context: &mut SettleContext<'_>, job: NewJob) {
+    pub fn start(&mut self, context: &mut Context<'_>, job: NewJob) {
         let NewJob { task, is_urgent, reads, needs_bytes } = job;
         let memory_bytes = context.config.memory.settle / 4;
         let mut job = Box::new(DenseJob::new(context.group.log.id, task, is_urgent, memory_bytes));
@@ -109,7 +109,7 @@ impl JobSlots {
     }
 
     /// Makes the job in a job slot urgent, if there is one.
-    pub fn hurry(&mut self, context: &mut SettleContext<'_>, job_slot: JobSlot) {
+    pub fn hurry(&mut self, context: &mut Context<'_>, job_slot: JobSlot) {
         if let Some(job) = self.running.get_mut(&job_slot).filter(|job| !job.is_urgent) {
             job.is_urgent = true;
             context.outputs.push_back(Output::HurryJob { group: context.group.log.id, job_slot });

@@ -5,18 +5,18 @@ use std::ops::Range;
 use crate::partition::Partition;
 use crate::partition::index::IndexEntry;
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position};
 
 /// The first entry in which a partition may have records that aren't settled.
-pub(super) fn first_needed(context: &SettleContext<'_>, partition: &Partition) -> Option<Position> {
+pub(super) fn first_needed(context: &Context<'_>, partition: &Partition) -> Option<Position> {
     Some(partition.oldest_position()?.max(context.group.log.journal.start()))
 }
 
 /// The position of the oldest journal entry that one of the partitions still needs, or else of the
 /// next entry to be applied. `slots` are indexes into the Raft group's table of partitions.
-pub(super) fn oldest_needed(context: &SettleContext<'_>, slots: Range<usize>) -> Position {
+pub(super) fn oldest_needed(context: &Context<'_>, slots: Range<usize>) -> Position {
     let log = &context.group.log;
     let needed = log.partitions.within(slots).filter_map(|each| first_needed(context, each));
     needed.fold(log.applied().end, Position::min)
@@ -26,7 +26,7 @@ pub(super) fn oldest_needed(context: &SettleContext<'_>, slots: Range<usize>) ->
 /// trimmed. That is only done if each of its records there is in a dense file, or among the `lost`
 /// offsets. Returns whether the partition needs less of the journal than before.
 pub(super) fn release(
-    context: &mut SettleContext<'_>,
+    context: &mut Context<'_>,
     key: PartitionKey,
     next: IndexEntry,
     lost: &[Range<Offset>],
@@ -69,7 +69,7 @@ pub(super) fn release(
 /// members have sent all records up to there could deadlock, since they may be waiting for some of
 /// those records from this node.
 pub(super) fn release_behind_damage(
-    context: &mut SettleContext<'_>,
+    context: &mut Context<'_>,
     key: PartitionKey,
     offset: Offset,
     entry: Position,

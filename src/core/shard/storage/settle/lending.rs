@@ -8,7 +8,7 @@ use crate::dense::cached::{BlockName, CachedBlocks};
 use crate::dense::{Block, DenseJob};
 use crate::partition::older_runs::CachedRun;
 use crate::shard::log::Log;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Position;
 
@@ -19,7 +19,7 @@ const RUNS_MAX: usize = 1 << 19;
 /// stall the shard until an election begins.
 const STEPS_MAX: usize = 8;
 
-impl SettleContext<'_> {
+impl Context<'_> {
     /// The position of the first cached record that belongs in the bucket and isn't there yet,
     /// among the partitions in these slots. `None` if none of them uploads its next records.
     pub(crate) fn first_to_upload(&self, slots: Range<usize>) -> Option<Position> {

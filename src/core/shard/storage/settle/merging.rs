@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::dense::block::bytes_of;
 use crate::dense::manifest::File;
 use crate::dense::{Block, Class};
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::storage::settle::rewrites;
 use crate::shard::storage::settle::tiering::leaves_disk_soon;
@@ -57,7 +57,7 @@ impl Merger {
     /// `is_deadline_waiting` says that the job would be hurried for the sake of a deadline.
     pub fn propose(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         job_slots: &JobSlots,
         to_erase: &BTreeSet<DenseId>,
         is_deadline_waiting: bool,
@@ -74,7 +74,7 @@ impl Merger {
     /// Proposes to rewrite a wasteful file, but no other merge. That frees space for a snapshot.
     pub fn propose_shrinking(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         job_slots: &JobSlots,
         to_erase: &BTreeSet<DenseId>,
     ) -> Option<Proposal> {
@@ -99,7 +99,7 @@ impl Merger {
     /// The wasteful file with the fewest live bytes, if the disk may have room for its copy.
     fn wasteful_file(
         &mut self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         job_slots: &JobSlots,
         to_erase: &BTreeSet<DenseId>,
     ) -> Option<DenseId> {
@@ -125,7 +125,7 @@ impl Merger {
     /// Proposes to copy the small or compacted blocks out of the oldest kept segment that has any.
     fn thin_out(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         job_slots: &JobSlots,
         is_deadline_waiting: bool,
     ) -> Option<Proposal> {
@@ -155,7 +155,7 @@ impl Merger {
         };
         let may_wait_for_packs =
             file.class == Class::Segment && context.bucket_owner().is_some() && !is_crowded;
-        let is_worth_a_copy = |context: &SettleContext<'_>, key, block: &Block| {
+        let is_worth_a_copy = |context: &Context<'_>, key, block: &Block| {
             let is_small = u64::from(block.bytes) < SMALL_BLOCK_BYTES;
             !(may_wait_for_packs && leaves_disk_soon(context, key))
                 && (has_costly_runs(block) || has_compacted || (has_excess_blocks && is_small))
@@ -169,7 +169,7 @@ impl Merger {
 
 /// Whether the small blocks of kept segments take so much memory that copying them can't wait for
 /// the disk's idle time.
-pub(super) fn has_too_many_small_blocks(context: &SettleContext<'_>) -> bool {
+pub(super) fn has_too_many_small_blocks(context: &Context<'_>) -> bool {
     let blocks: u64 = context.group.log.settled.manifest.files().values().map(excess_blocks).sum();
     blocks > KEPT_SMALL_BLOCKS_MAX / context.group_count as u64
 }
@@ -177,7 +177,7 @@ pub(super) fn has_too_many_small_blocks(context: &SettleContext<'_>) -> bool {
 /// Whether a kept segment's small runs stay in it. That is so if it has little padding, and they
 /// are too many for a cheap copy. The limit for padding is looser than that for keeping a segment
 /// (`keeping/choice`), since the records of compacted topics have left it by now.
-fn keeps_small_runs(context: &SettleContext<'_>, file: &File) -> bool {
+fn keeps_small_runs(context: &Context<'_>, file: &File) -> bool {
     5 * file.batch_bytes >= 4 * context.config.segment_bytes
         && file.small_run_bytes > file.batch_bytes / CHEAP_COPY_PART
 }
@@ -196,7 +196,7 @@ fn frees_over(part: u64, file: &File) -> bool {
 
 /// The oldest thin files of one class and a similar size, if there are enough for a merge. This is
 /// size-tiered merging: a byte is only copied again when its file grows several times over.
-fn thin_files(context: &SettleContext<'_>, job_slots: &JobSlots) -> Option<Vec<DenseId>> {
+fn thin_files(context: &Context<'_>, job_slots: &JobSlots) -> Option<Vec<DenseId>> {
     if context.is_disk_full() {
         return None;
     }
@@ -223,7 +223,7 @@ fn thin_files(context: &SettleContext<'_>, job_slots: &JobSlots) -> Option<Vec<D
     enough.map(<[DenseId]>::to_vec)
 }
 
-fn copy_file(context: &mut SettleContext<'_>, id: DenseId) -> Option<Proposal> {
+fn copy_file(context: &mut Context<'_>, id: DenseId) -> Option<Proposal> {
     let frees_space = frees_over(FULL_DISK_PART, &context.group.log.settled.manifest.files()[&id]);
     copy_blocks(context, &[id], |_, _, _| true, frees_space)
 }
@@ -231,9 +231,9 @@ fn copy_file(context: &mut SettleContext<'_>, id: DenseId) -> Option<Proposal> {
 /// Proposes to copy the wanted blocks of these files into one. A kept segment has records of all
 /// classes, and takes one job for each class.
 fn copy_blocks(
-    context: &mut SettleContext<'_>,
+    context: &mut Context<'_>,
     files: &[DenseId],
-    is_wanted: impl Fn(&SettleContext<'_>, PartitionKey, &Block) -> bool,
+    is_wanted: impl Fn(&Context<'_>, PartitionKey, &Block) -> bool,
     frees_space: bool,
 ) -> Option<Proposal> {
     let manifest = &context.group.log.settled.manifest;

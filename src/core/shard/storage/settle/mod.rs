@@ -41,6 +41,6 @@ mod rewrites;
 mod scheduler;
 mod tiering;
 
-pub(crate) use context::{Allowed, SettleContext};
+pub(crate) use context::{Allowed, Context};
 pub(crate) use repair::damage::{on_rotten, on_unreadable};
 pub(crate) use scheduler::Scheduler;

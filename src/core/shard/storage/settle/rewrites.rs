@@ -2,10 +2,10 @@
 
 use crate::dense::jobs::key_map::KeyMap;
 use crate::dense::jobs::outcomes::Outcomes;
-use crate::dense::jobs::rewrite::{Rewrite, RewrittenBlocks};
+use crate::dense::jobs::rewrite::{Rewrite, Source};
 use crate::dense::jobs::{NewFile, Task};
 use crate::dense::{Block, Class};
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::{NewJob, Proposal};
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -17,16 +17,12 @@ const BLOCKS_PER_RETENTION: i64 = 8;
 const OUTPUT_FILES_PER_SEGMENT: u64 = 4;
 
 /// The size of the files that compaction writes.
-pub(super) fn output_bytes(context: &SettleContext<'_>) -> u64 {
+pub(super) fn output_bytes(context: &Context<'_>) -> u64 {
     context.config.segment_bytes / OUTPUT_FILES_PER_SEGMENT
 }
 
 /// Describes these blocks of a partition as the input of a job, with the limits on merging them.
-pub(super) fn source(
-    context: &SettleContext<'_>,
-    key: PartitionKey,
-    blocks: Vec<Block>,
-) -> RewrittenBlocks {
+pub(super) fn source(context: &Context<'_>, key: PartitionKey, blocks: Vec<Block>) -> Source {
     let topic = context.storage_settings(key);
     let cleaned = context.group.log.settled.manifest.cleaned(key).cloned();
     let is_dirty = cleaned
@@ -39,7 +35,7 @@ pub(super) fn source(
     let retention_ms = topic.and_then(|topic| topic.retention_ms);
     let shortest_ms = retention_ms.into_iter().chain(min_lag_ms).min();
     let retention_bytes = topic.and_then(|topic| topic.retention_bytes);
-    RewrittenBlocks {
+    Source {
         key,
         blocks,
         period_ms: shortest_ms.map_or(i64::MAX, |ms| ms / BLOCKS_PER_RETENTION),
@@ -54,9 +50,9 @@ pub(super) fn source(
 /// The task that writes these sources into a new file, unless there are none. A task that
 /// `frees_space` may use the reserve of a full disk.
 pub(super) fn task(
-    context: &mut SettleContext<'_>,
+    context: &mut Context<'_>,
     class: Class,
-    sources: Vec<RewrittenBlocks>,
+    sources: Vec<Source>,
     frees_space: bool,
 ) -> Option<Rewrite> {
     if sources.is_empty() {
@@ -69,7 +65,7 @@ pub(super) fn task(
 }
 
 /// Proposes a task that needs this much free disk space.
-pub(super) fn propose(context: &SettleContext<'_>, task: Rewrite, needs_bytes: u64) -> Proposal {
+pub(super) fn propose(context: &Context<'_>, task: Rewrite, needs_bytes: u64) -> Proposal {
     let blocks = task.sources.iter().flat_map(|source| &source.blocks);
     let reads = blocks.map(|block| block.file).collect();
     Proposal::Start(Box::new(NewJob {

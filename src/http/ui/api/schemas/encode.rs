@@ -10,7 +10,7 @@ use crate::ui::form::Form;
 use crate::ui::problem::{Problem, Result};
 use hutong_client::produce::OutgoingRecord;
 use hutong_client::registry::{Version, Which};
-use hutong_schema::wire::RecordPart;
+use hutong_schema::wire::Part;
 
 /// The choice that sends a text as it is typed.
 const PLAIN: &str = "none";
@@ -24,8 +24,7 @@ pub fn entry(visitor: &mut Visitor<'_>, form: &Form, entry: &mut OutgoingRecord<
     // Without a majority, the registry would take long to fail, and no record can be sent.
     visitor.check_majority()?;
     let mut doubts = Vec::new();
-    for (part, field) in [(RecordPart::Key, &mut entry.key), (RecordPart::Value, &mut entry.value)]
-    {
+    for (part, field) in [(Part::Key, &mut entry.key), (Part::Value, &mut entry.value)] {
         let Some(field) = field else { continue };
         let has_header = entry.headers.iter().any(|(name, _)| name == part.header().as_bytes());
         match chosen(visitor, form, part)? {
@@ -48,7 +47,7 @@ pub fn entry(visitor: &mut Visitor<'_>, form: &Form, entry: &mut OutgoingRecord<
     }
 }
 
-fn chosen(visitor: &mut Visitor<'_>, form: &Form, part: RecordPart) -> Result<Expected> {
+fn chosen(visitor: &mut Visitor<'_>, form: &Form, part: Part) -> Result<Expected> {
     let choice = match form.text(&format!("{}Schema", part.word())) {
         "" => return Ok(expected(visitor, form, part)),
         PLAIN => return Ok(Expected::Nothing),
@@ -63,7 +62,7 @@ fn chosen(visitor: &mut Visitor<'_>, form: &Form, part: RecordPart) -> Result<Ex
 fn encoded(
     visitor: &Visitor<'_>,
     form: &Form,
-    part: RecordPart,
+    part: Part,
     version: &Version,
     json: &[u8],
 ) -> Result<Vec<u8>> {

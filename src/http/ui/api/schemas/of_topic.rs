@@ -19,7 +19,7 @@ use hutong_client::topic::offsets::offsets;
 use hutong_client::topic::settings::settings_without_defaults;
 use hutong_protocol::limits::RIGHTS_NAMES_MAX;
 use hutong_protocol::security::acl::Operation;
-use hutong_schema::wire::{RecordPart, SchemaName};
+use hutong_schema::wire::{Name, Part};
 
 /// What is known of the schema of a topic's keys, or of its values.
 pub enum Expected {
@@ -37,7 +37,7 @@ pub fn schemas(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let mut answer = json!({});
     let is_thorough = !form.text("thorough").is_empty();
     let subjects = subjects_to_look_up(visitor, form);
-    for part in RecordPart::BOTH {
+    for part in Part::BOTH {
         let found = match &subjects {
             Ok(subjects) => find(visitor, form, subjects.as_ref(), part, is_thorough).ok(),
             Err(_) => None,
@@ -54,7 +54,7 @@ pub fn schemas(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 }
 
 /// The schema of one part of the records in the form's topic. The search is thorough.
-pub fn expected(visitor: &mut Visitor<'_>, form: &Form, part: RecordPart) -> Expected {
+pub fn expected(visitor: &mut Visitor<'_>, form: &Form, part: Part) -> Expected {
     let found = subjects_to_look_up(visitor, form)
         .and_then(|subjects| find(visitor, form, subjects.as_ref(), part, true));
     found.unwrap_or_else(|problem| {
@@ -76,7 +76,7 @@ fn find(
     visitor: &mut Visitor<'_>,
     form: &Form,
     subjects: Option<&Subjects>,
-    part: RecordPart,
+    part: Part,
     is_thorough: bool,
 ) -> Result<Expected> {
     if let Some(subjects) = subjects {
@@ -114,11 +114,7 @@ pub fn subjects(visitor: &mut Visitor<'_>, topics: &[impl AsRef<str>]) -> Result
 
 /// The last schema that the newest records of a partition name. It is the fullest of the first
 /// partitions.
-fn name_in_newest(
-    visitor: &mut Visitor<'_>,
-    form: &Form,
-    part: RecordPart,
-) -> Result<Option<SchemaName>> {
+fn name_in_newest(visitor: &mut Visitor<'_>, form: &Form, part: Part) -> Result<Option<Name>> {
     let mut topic = visitor.topic(form)?;
     topic.partitions.retain(|partition| *partition.leader_id >= 0);
     topic.partitions.truncate(WEB_UI_RANGES_MAX);
@@ -140,7 +136,7 @@ fn name_in_newest(
 }
 
 /// The latest version of the first subject that has this schema.
-fn of_name(visitor: &mut Visitor<'_>, name: SchemaName, part: RecordPart) -> Result<Expected> {
+fn of_name(visitor: &mut Visitor<'_>, name: Name, part: Part) -> Result<Expected> {
     let why = match readable::named(visitor, name).map(|named| named.users.into_iter().next()) {
         Ok(Some((subject, _))) => {
             return readable::version(visitor, &subject, Which::Latest).map(Expected::Schema);

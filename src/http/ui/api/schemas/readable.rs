@@ -13,7 +13,7 @@ use hutong_protocol::kafka::rights_fields::{self, Granted};
 use hutong_protocol::limits::RIGHTS_NAMES_MAX;
 use hutong_protocol::security::acl::Operation;
 use hutong_schema::registry::subject::{self, DEFAULT_CONTEXT};
-use hutong_schema::wire::SchemaName;
+use hutong_schema::wire::Name;
 
 /// A schema that was found by the name in a record.
 pub struct NamedSchema {
@@ -103,12 +103,12 @@ pub fn users(visitor: &mut Visitor<'_>, id: u32) -> Result<Vec<(String, i32)>> {
 }
 
 /// The schema that a record names.
-pub fn named(visitor: &mut Visitor<'_>, name: SchemaName) -> Result<NamedSchema> {
+pub fn named(visitor: &mut Visitor<'_>, name: Name) -> Result<NamedSchema> {
     let registry = registry(visitor)?;
     let document = registry.by_name(name)?;
     let id = match name {
-        SchemaName::Id(id) => Some(id),
-        SchemaName::Guid(_) => id_of_guid(registry, name),
+        Name::Id(id) => Some(id),
+        Name::Guid(_) => id_of_guid(registry, name),
     };
     let users = id.map(|id| users(visitor, id)).transpose()?.unwrap_or_default();
     if users.is_empty() && !needs_no_check(visitor) {
@@ -120,7 +120,7 @@ pub fn named(visitor: &mut Visitor<'_>, name: SchemaName) -> Result<NamedSchema>
 }
 
 /// The id of a GUID in the registry's default context.
-fn id_of_guid(registry: Registry<'_>, guid: SchemaName) -> Option<u32> {
+fn id_of_guid(registry: Registry<'_>, guid: Name) -> Option<u32> {
     #[derive(Deserialize)]
     struct SchemaAddress {
         context: String,

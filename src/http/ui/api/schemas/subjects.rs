@@ -10,10 +10,10 @@ use crate::ui::api::{Visitor, cut};
 use crate::ui::form::Form;
 use crate::ui::limits::{WEB_UI_ROWS_MAX, WEB_UI_SUBJECT_DETAILS_MAX, WEB_UI_WORK_TIME};
 use crate::ui::problem::{Problem, Result};
-use hutong_client::registry::{Document, Registry, RegistryFailure, Which};
+use hutong_client::registry::{Document, Failure, Registry, Which};
 use hutong_schema::Schema;
 use hutong_schema::registry::subject::{DEFAULT_CONTEXT, split};
-use hutong_schema::wire::SchemaName;
+use hutong_schema::wire::Name;
 
 /// The subjects that fit the filter. The details of each take a request, so only the first have
 /// them.
@@ -82,9 +82,9 @@ pub fn schema(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     }))
 }
 
-fn name(text: &str) -> Result<SchemaName> {
-    let guid = || Uuid::try_parse(text).ok().map(|guid| SchemaName::Guid(guid.into_bytes()));
-    let name = text.parse().ok().map(SchemaName::Id).or_else(guid);
+fn name(text: &str) -> Result<Name> {
+    let guid = || Uuid::try_parse(text).ok().map(|guid| Name::Guid(guid.into_bytes()));
+    let name = text.parse().ok().map(Name::Id).or_else(guid);
     name.ok_or_else(|| Problem::Bad("the id of a schema must be a whole number or a GUID".into()))
 }
 
@@ -93,7 +93,7 @@ fn name(text: &str) -> Result<SchemaName> {
 pub(super) fn for_people(
     registry: Registry<'_>,
     document: &Document,
-) -> Result<(String, std::result::Result<Schema, RegistryFailure>)> {
+) -> Result<(String, std::result::Result<Schema, Failure>)> {
     match registry.parse(document) {
         Ok(schema) => Ok((schema.readable_text(), Ok(schema))),
         Err(failure) if failure.may_pass() => Err(failure.into()),

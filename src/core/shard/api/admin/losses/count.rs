@@ -10,7 +10,7 @@ use super::{Finding, LossesPurpose, Questions, Subject};
 use crate::metadata::{Catalog, Command, Compaction, Topic};
 use crate::shard::api::admin::{Admin, Response};
 use crate::shard::boundary::request_ids::RequestContext;
-use hutong_protocol::kafka::admin_fields::{Certainty, Loss, LossCause};
+use hutong_protocol::kafka::admin_fields::{Cause, Certainty, Loss};
 
 /// An IncrementalAlterConfigs request with `validate_only` that waits for the count of the records
 /// that it would delete.
@@ -39,7 +39,7 @@ impl Admin<'_> {
         for topic in after.stored_topics() {
             let Some((old, _)) = before.stored_partition(topic.partitions[0].key) else { continue };
             let threat = match (self.purges(before, old), self.purges(after, topic)) {
-                (false, true) => Some((LossCause::InTrash, Subject::AllRecords)),
+                (false, true) => Some((Cause::InTrash, Subject::AllRecords)),
                 (false, false) => threat((before, old), (after, topic)),
                 (true, _) => None,
             };
@@ -50,14 +50,10 @@ impl Admin<'_> {
             }
             // Compaction leaves offsets without records, and so may the source of a mirror.
             let has_gaps = old.config.compaction.is_some() || old.config.is_mirror;
-            let is_exact = cause != LossCause::Compaction && !has_gaps;
+            let is_exact = cause != Cause::Compaction && !has_gaps;
             losses.push(Loss {
                 topic: self.rights().sees_topic(&topic.name).then(|| topic.name.to_string()),
-                cause: if before.topic_by_id(&topic.id).is_some() {
-                    cause
-                } else {
-                    LossCause::InTrash
-                },
+                cause: if before.topic_by_id(&topic.id).is_some() { cause } else { Cause::InTrash },
                 records: 0,
                 certainty: if is_exact { Certainty::Exact } else { Certainty::AtMost },
             });
@@ -89,7 +85,7 @@ impl Admin<'_> {
 
 /// The cause for which a topic could lose records after a change, and the figure to ask its Raft
 /// groups for. `None` if it can't lose any.
-fn threat(before: (&Catalog, &Topic), after: (&Catalog, &Topic)) -> Option<(LossCause, Subject)> {
+fn threat(before: (&Catalog, &Topic), after: (&Catalog, &Topic)) -> Option<(Cause, Subject)> {
     let (catalog, topic) = after;
     let old = before.1.config.compaction;
     let rules = [before.0.retention_rules(before.1), catalog.retention_rules(topic)];
@@ -97,11 +93,8 @@ fn threat(before: (&Catalog, &Topic), after: (&Catalog, &Topic)) -> Option<(Loss
     // anyway.
     let is_ahead = |new: &Compaction| rules[1].limit.ms.is_none_or(|ms| new.min_lag_ms < ms);
     if topic.config.compaction.filter(is_ahead).is_some_and(|new| new.may_keep_less_than(old)) {
-        return Some((LossCause::Compaction, Subject::AllRecords));
+        return Some((Cause::Compaction, Subject::AllRecords));
     }
     let [old, new] = rules;
-    before
-        .0
-        .may_keep_less(topic, old, new)
-        .then_some((LossCause::Retention, Subject::Expiring(rules)))
+    before.0.may_keep_less(topic, old, new).then_some((Cause::Retention, Subject::Expiring(rules)))
 }

@@ -9,7 +9,7 @@ use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::api::admin::Admin;
 use crate::shard::log::Log;
-use crate::shard::log::retention::RetainedPartition;
+use crate::shard::log::retention::Retained;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Wallclock};
 
@@ -24,7 +24,7 @@ impl Admin<'_> {
     ) -> Option<Figure> {
         let catalog = &self.control.catalog;
         let clock = &self.read_barrier.clock;
-        let stored = RetainedPartition::of(log, partition, catalog)?;
+        let stored = Retained::of(log, partition, catalog)?;
         let then = self.next_retention();
         let start_under = |rules: RetentionRules| {
             let ago = |ms| clock.expired_before(then, ms, &stored, rules);

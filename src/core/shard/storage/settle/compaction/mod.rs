@@ -9,14 +9,14 @@ use std::cmp::Reverse;
 
 use crate::dense::block::bytes_of;
 use crate::dense::jobs::outcomes::Outcomes;
-use crate::dense::jobs::rewrite::{OutputFiles, RewrittenBlocks, Round};
+use crate::dense::jobs::rewrite::{OutputFiles, Round, Source};
 use crate::dense::{Block, Class, Cleaned};
 use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::shard::log::read_barrier::BarrierProof;
 use crate::shard::log::settled::Waits;
 use crate::shard::storage::settle::ages::Ages;
-use crate::shard::storage::settle::context::{Allowed, SettleContext};
+use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::storage::settle::rewrites::{self, output_bytes};
 use hutong_protocol::model::ids::PartitionKey;
@@ -71,7 +71,7 @@ impl Compactor {
     /// wait. `slots` are indexes into the Raft group's table of partitions.
     pub fn check(
         &mut self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         job_slots: &JobSlots,
         slots: impl IntoIterator<Item = usize>,
     ) -> Findings {
@@ -120,7 +120,7 @@ impl Compactor {
     /// Why no round is due, or `None` if nothing is left to compact.
     fn round(
         &self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         job_slots: &JobSlots,
         partition: &Partition,
         rules: &Compaction,
@@ -224,7 +224,7 @@ impl Compactor {
     /// Proposes one job that compacts as many of the `due` partitions as fit into it.
     pub fn propose(
         &self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         job_slots: &JobSlots,
         due: &[DueRound],
     ) -> Option<Proposal> {
@@ -260,11 +260,11 @@ impl Compactor {
 
 /// The input of a round over these blocks of a partition.
 fn source_of_round(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     partition: &Partition,
     blocks: &[Block],
     round: Round,
-) -> RewrittenBlocks {
+) -> Source {
     let mut source = rewrites::source(context, partition.key, blocks.to_vec());
     source.round = Some(round);
     if let Some(AroundLosses { mut blocks, cleaned }) = AroundLosses::of(context, partition) {
@@ -288,7 +288,7 @@ struct AroundLosses {
 
 impl AroundLosses {
     /// `None` if no record is missing, or if another member may have the missing ones.
-    fn of(context: &SettleContext<'_>, partition: &Partition) -> Option<AroundLosses> {
+    fn of(context: &Context<'_>, partition: &Partition) -> Option<AroundLosses> {
         let key = partition.key;
         let settled = &context.group.log.settled;
         if !settled.may_lack || !context.is_only_member() || settled.missing(partition).is_empty() {
@@ -309,7 +309,7 @@ impl AroundLosses {
 /// The free disk space in bytes that compaction needs before it begins another output file. New
 /// files may free nothing for a while, as long as the old files have other live blocks. So on a
 /// full disk they leave half of the reserve, with which the old files can be rewritten.
-fn output_room(context: &SettleContext<'_>) -> u64 {
+fn output_room(context: &Context<'_>) -> u64 {
     let reserve = if context.is_disk_full() { context.config.segment_bytes / 2 } else { 0 };
     output_bytes(context) + reserve
 }
@@ -317,7 +317,7 @@ fn output_room(context: &SettleContext<'_>) -> u64 {
 /// The free disk space that a round needs for these blocks. An old file only goes once all its
 /// blocks are replaced, so there should be room for the largest. On a full disk a round is worth a
 /// try without that room, since it may drop most records.
-fn room_for_round(context: &SettleContext<'_>, blocks: &[Block]) -> u64 {
+fn room_for_round(context: &Context<'_>, blocks: &[Block]) -> u64 {
     let by_file = blocks.chunk_by(|block, next| block.file == next.file).map(bytes_of);
     let largest = by_file.max().filter(|_| !context.is_disk_full()).unwrap_or(0);
     largest.max(output_room(context)).min(bytes_of(blocks))

@@ -15,7 +15,7 @@ use crate::metadata::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::wire::settled::{CleanedAsked, SettledAnswer, SettledQuestion};
-use crate::shard::storage::settle::context::{Allowed, SettleContext};
+use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::pauses::PAUSE;
 use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
@@ -53,7 +53,7 @@ impl Tombstones {
     /// there is a tombstone before it.
     pub fn droppable_before(
         &self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         partition: &Partition,
         rules: &Compaction,
     ) -> Option<Offset> {
@@ -69,7 +69,7 @@ impl Tombstones {
 
     /// Asks the Raft group's other members whether they, too, are ready to drop the tombstones that
     /// `questions` name.
-    pub fn ask(&mut self, context: &mut SettleContext<'_>, mut questions: Vec<CleanedAsked>) {
+    pub fn ask(&mut self, context: &mut Context<'_>, mut questions: Vec<CleanedAsked>) {
         if context.now.time < self.next_question {
             return;
         }
@@ -89,12 +89,7 @@ impl Tombstones {
 
     /// Tells another replica before which offsets this node is ready to drop tombstones. This node
     /// then compacts as far as the asker has, whatever `min.cleanable.dirty.ratio` says.
-    pub fn answer(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        asked: &[CleanedAsked],
-        reply: ReplyTo,
-    ) {
+    pub fn answer(&mut self, context: &mut Context<'_>, asked: &[CleanedAsked], reply: ReplyTo) {
         let is_sure = context.allowed == Allowed::Compaction && context.group.is_current();
         let mut answers = Vec::new();
         for &CleanedAsked { key, until, age_ms } in asked.iter().filter(|_| is_sure) {
@@ -115,7 +110,7 @@ impl Tombstones {
     /// ready to drop tombstones.
     pub fn on_answer(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         from: NodeId,
         ripe_before: Vec<(PartitionKey, Offset)>,
     ) {
@@ -128,7 +123,7 @@ impl Tombstones {
 /// The offsets in which this node is ready to drop a partition's tombstones, from its first
 /// tombstone on. `None` if the first tombstone must still stay.
 pub(super) fn ripe_here(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     partition: &Partition,
     rules: &Compaction,
 ) -> Option<Range<Offset>> {
@@ -148,7 +143,7 @@ pub(super) fn ripe_here(
 /// No tombstone may be dropped while the partition moves. A node only sends values to the copy once
 /// it knows of the move. So it has never agreed to drop the tombstones of those values, and the
 /// copy gets these tombstones, too.
-fn ripe_before(context: &SettleContext<'_>, partition: &Partition, age_ms: i64) -> Offset {
+fn ripe_before(context: &Context<'_>, partition: &Partition, age_ms: i64) -> Offset {
     if context.catalog.move_from(partition.key).is_some() {
         return Offset(0);
     }
@@ -161,7 +156,7 @@ fn ripe_before(context: &SettleContext<'_>, partition: &Partition, age_ms: i64) 
 /// The offset up to which a partition was compacted `age_ms` before the time of the shard's barrier
 /// proof. It is 0 without such a proof.
 pub(in crate::shard::storage::settle) fn cleaned_ago(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     key: PartitionKey,
     age_ms: i64,
 ) -> Offset {
@@ -173,7 +168,7 @@ pub(in crate::shard::storage::settle) fn cleaned_ago(
 /// Whether a new checkpoint would let this node or another replica drop more tombstones. Only the
 /// partitions at the indexes `slots` of the Raft group's table are considered.
 pub(in crate::shard::storage::settle) fn await_checkpoint(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     slots: Range<usize>,
 ) -> bool {
     let log = &context.group.log;
@@ -190,7 +185,7 @@ pub(in crate::shard::storage::settle) fn await_checkpoint(
 /// Builds the question whether the other replicas are ready to drop a partition's tombstones.
 /// `None` unless this node is ready to drop some itself.
 pub(in crate::shard::storage::settle) fn question(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     key: PartitionKey,
 ) -> Option<CleanedAsked> {
     let log = &context.group.log;

@@ -18,7 +18,7 @@ use crate::dense::jobs::settler::Settler;
 use crate::dense::outline::{Outline, Run};
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::Proposal;
 use crate::shard::storage::settle::keeping::MustGo;
 use crate::shard::storage::settle::pauses::WARNING_PAUSE;
@@ -72,7 +72,7 @@ impl KeepingHistory {
     /// Returns `None` if its records should be copied instead.
     pub fn keep(
         &self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         stretch: Stretch,
         must_go: MustGo,
     ) -> Option<Keeping> {
@@ -123,7 +123,7 @@ impl KeepingHistory {
     /// read instead.
     pub fn pick_out(
         &self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         stretch: Stretch,
         settlers: &[Settler],
     ) -> Option<Keeping> {
@@ -149,7 +149,7 @@ impl KeepingHistory {
     /// The segment that ends at `until` couldn't be kept, and must be copied after all.
     pub fn on_unkept(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         until: Position,
         failure: Option<IoFailure>,
     ) {
@@ -171,7 +171,7 @@ impl Keeping {
     /// Proposes the job that settles the segment's records for the partitions in `settlers`.
     pub fn propose(
         self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         mut settlers: Vec<Settler>,
         is_urgent: bool,
     ) -> Proposal {
@@ -198,7 +198,7 @@ impl Keeping {
 /// records with a short retention. With so little padding, a copy would only help consumers that
 /// come back later for a few of the partitions. That is worth a second write of every record only
 /// if the records stay for long.
-fn is_full_of_passing_records(context: &SettleContext<'_>, runs: &[Run]) -> bool {
+fn is_full_of_passing_records(context: &Context<'_>, runs: &[Run]) -> bool {
     let segment_bytes = context.config.segment_bytes;
     let bytes: u64 = runs.iter().map(|run| u64::from(run.bytes)).sum();
     if 100 * bytes < FULL_PERCENT * segment_bytes || bytes < (runs.len() * TINY_RUN_BYTES) as u64 {
@@ -219,7 +219,7 @@ fn is_full_of_passing_records(context: &SettleContext<'_>, runs: &[Run]) -> bool
 /// The size of the small runs that need no copy, since they soon go to the bucket. But making a
 /// pack also reads the runs between those that it takes. So if the runs of many partitions
 /// alternate, a copy is worth it, and the result is 0.
-fn bytes_for_packs(context: &SettleContext<'_>, runs: &[Run]) -> u64 {
+fn bytes_for_packs(context: &Context<'_>, runs: &[Run]) -> u64 {
     if context.bucket_owner().is_none() {
         return 0;
     }
@@ -237,7 +237,7 @@ fn bytes_for_packs(context: &SettleContext<'_>, runs: &[Run]) -> u64 {
 
 /// Whether records fill at least `percent` of the journal. That is the estimate for a segment whose
 /// runs aren't known, since it was written before the node started.
-fn is_mostly_records(context: &SettleContext<'_>, stretch: Stretch, percent: u64) -> bool {
+fn is_mostly_records(context: &Context<'_>, stretch: Stretch, percent: u64) -> bool {
     let partitions = context.group.log.partitions.iter();
     let record_bytes: u64 = partitions.map(|each| each.journal_bytes_from(Offset(0))).sum();
     100 * record_bytes >= percent * (stretch.limit.0 - stretch.from.0)

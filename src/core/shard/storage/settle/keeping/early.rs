@@ -12,7 +12,7 @@ use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::storage::settle::ages::{Ages, prune};
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::pauses::PAUSE;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{LogIndex, Offset};
@@ -43,11 +43,7 @@ struct UnsettledSince {
 impl EarlyJobs {
     /// The partitions whose records must be settled now, before the journal is full. `slots` are
     /// the indexes to check in the Raft group's table of partitions.
-    pub fn due(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        slots: Range<usize>,
-    ) -> Vec<PartitionKey> {
+    pub fn due(&mut self, context: &mut Context<'_>, slots: Range<usize>) -> Vec<PartitionKey> {
         if slots.start == 0 {
             context.group.log.forget_met_urges();
         }
@@ -128,7 +124,7 @@ impl EarlyJobs {
 
     /// Appends a no-op entry if this node leads and the journal is quiet, since a journal's last
     /// entry can't be settled.
-    fn append_filler(&mut self, context: &mut SettleContext<'_>, filler: ControlItem) {
+    fn append_filler(&mut self, context: &mut Context<'_>, filler: ControlItem) {
         let log = &mut context.group.log;
         let is_quiet = log.is_drained() && log.queue.is_empty() && log.control.is_empty();
         let ends_with_filler = log.applied().index <= self.last_filler;

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::dense::jobs::settle::SettleProgress;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::pauses::PAUSE;
 use hutong_protocol::model::position::Position;
 
@@ -32,7 +32,7 @@ struct Hole {
 impl Holes {
     /// The holes that the next settle job may skip. `None` if no loss of records may be accepted
     /// now.
-    pub fn lasting(&self, context: &SettleContext<'_>) -> Option<Vec<Range<Position>>> {
+    pub fn lasting(&self, context: &Context<'_>) -> Option<Vec<Range<Position>>> {
         // An operator who has set `hutong.retention.hold` wants nothing deleted, and may yet repair
         // the segment.
         let may_give_up = context.is_only_member()

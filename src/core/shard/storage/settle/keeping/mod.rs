@@ -24,7 +24,7 @@ use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::wire::repair::JournalPlace;
 use crate::shard::repair::FoundBy;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::storage::settle::journal_claims::{first_needed, release, release_behind_damage};
 use crate::shard::storage::settle::pauses::{PAUSE, WARNING_PAUSE};
@@ -129,21 +129,12 @@ impl Keeper {
 
     /// Adds partitions to the `lists` from which the next settle job is planned. `slots` are their
     /// indexes in the Raft group's table of partitions.
-    pub fn list(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        slots: Range<usize>,
-        lists: &mut Settlers,
-    ) {
+    pub fn list(&mut self, context: &mut Context<'_>, slots: Range<usize>, lists: &mut Settlers) {
         lists.of_segment.extend(all_settlers(context, slots.clone()));
         lists.early.extend(self.early_settlers(context, slots));
     }
 
-    fn early_settlers(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        slots: Range<usize>,
-    ) -> Vec<Settler> {
+    fn early_settlers(&mut self, context: &mut Context<'_>, slots: Range<usize>) -> Vec<Settler> {
         let keys = self.early.due(context, slots);
         let partitions = keys.iter().filter_map(|key| context.group.log.partitions.by_key(*key));
         partitions.filter_map(|partition| settler(context, partition)).collect()
@@ -152,7 +143,7 @@ impl Keeper {
     /// Proposes a settle job if one is due, or hurries the running one if it has become urgent.
     pub fn propose(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         job_slots: &JobSlots,
         must_go: MustGo,
         notes: SettleNotes,
@@ -169,7 +160,7 @@ impl Keeper {
         if is_far_behind {
             self.choice.on_far_behind(context.now.time);
         }
-        let is_urgent = |context: &SettleContext<'_>| {
+        let is_urgent = |context: &Context<'_>| {
             let is_urged = !context.group.log.settled.urged.is_empty();
             is_far_behind || oldest < must_go.erased_until || is_urged
         };
@@ -236,7 +227,7 @@ impl Keeper {
     /// records in it. `None` if there are none.
     fn stretch(
         &self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         mut settlers: Vec<Settler>,
         until: Position,
         limit: Position,
@@ -258,7 +249,7 @@ impl Keeper {
     }
 
     /// Keeps producers somewhat below the speed of settling, so that the journal gets shorter.
-    fn slow_producers(&mut self, context: &mut SettleContext<'_>, speed: u64) {
+    fn slow_producers(&mut self, context: &mut Context<'_>, speed: u64) {
         context.group.log.settled.write_throttle.set(Some(speed / 4 * 3));
         if context.group.log.replica.is_leader()
             && self.slow_warnings.allows(context.now.time, WARNING_PAUSE)
@@ -276,7 +267,7 @@ impl Keeper {
     /// position `entry`. Returns false if a snapshot has replaced the journal since the job began.
     pub fn release(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         settlers: &[Settler],
         entry: Position,
     ) -> bool {
@@ -303,7 +294,7 @@ impl Keeper {
     /// begin.
     pub fn on_settle_job(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         progress: &SettleProgress,
     ) -> Option<Position> {
         let is_same_journal = self.release(context, &progress.settlers, progress.reached);
@@ -339,7 +330,7 @@ impl Keeper {
     /// Handles the repair of an entry. If a settle job has stopped at it, the rest of that job's
     /// range is checked and repaired in one go. With many damaged entries in a row, a job and a
     /// pause for each could take hours.
-    pub fn on_repaired(&mut self, context: &mut SettleContext<'_>, at: Position) {
+    pub fn on_repaired(&mut self, context: &mut Context<'_>, at: Position) {
         if let Some(place) = self.stopped_at.take_if(|place| place.at == at) {
             context.repairs.trace(place, self.last_job_until(), FoundBy::Settling);
         }
@@ -357,14 +348,14 @@ impl Keeper {
 
     /// Notes that the last settle job couldn't keep its segment as a dense file, so that the next
     /// one copies it.
-    pub fn on_unkept(&mut self, context: &mut SettleContext<'_>, failure: Option<IoFailure>) {
+    pub fn on_unkept(&mut self, context: &mut Context<'_>, failure: Option<IoFailure>) {
         self.choice.on_unkept(context, self.last_job_until(), failure);
     }
 }
 
 /// The journal's target size in bytes, without its oldest segment. That is at least a segment. On a
 /// small disk it is less, unless the journal's share of `--journal-bytes` is larger.
-fn intended_size(context: &SettleContext<'_>) -> u64 {
+fn intended_size(context: &Context<'_>) -> u64 {
     let size = context.journal_size();
     match context.group.log.journal.sizes().ahead_max {
         Some(ahead) if size == context.config.segment_bytes => size.min(ahead),
@@ -374,13 +365,13 @@ fn intended_size(context: &SettleContext<'_>) -> u64 {
 
 /// The partitions that have records in the journal, among those at the indexes `slots` of the Raft
 /// group's table.
-fn all_settlers(context: &SettleContext<'_>, slots: Range<usize>) -> Vec<Settler> {
+fn all_settlers(context: &Context<'_>, slots: Range<usize>) -> Vec<Settler> {
     let partitions = context.group.log.partitions.within(slots);
     partitions.filter_map(|partition| settler(context, partition)).collect()
 }
 
 /// Describes a partition for a settle job, if it has unsettled records in the journal.
-fn settler(context: &SettleContext<'_>, partition: &Partition) -> Option<Settler> {
+fn settler(context: &Context<'_>, partition: &Partition) -> Option<Settler> {
     let key = partition.key;
     let log = &context.group.log;
     let entries = first_needed(context, partition)?..log.applied().end;
@@ -392,7 +383,7 @@ fn settler(context: &SettleContext<'_>, partition: &Partition) -> Option<Settler
 
 /// Takes a checkpoint if only the age of the last one keeps a segment from being removed, or a
 /// tombstone from being dropped.
-fn checkpoint_if_it_frees(context: &mut SettleContext<'_>, must_go: MustGo, notes: &SettleNotes) {
+fn checkpoint_if_it_frees(context: &mut Context<'_>, must_go: MustGo, notes: &SettleNotes) {
     if context.group.log.checkpoint.is_writing() {
         return;
     }

@@ -4,11 +4,11 @@
 use crate::dense::Block;
 use crate::dense::manifest::Flaw;
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 
 /// Marks a block as damaged, because it couldn't be read or its checksum was wrong.
-pub(crate) fn on_rotten(context: &mut SettleContext<'_>, key: PartitionKey, block: &Block) {
+pub(crate) fn on_rotten(context: &mut Context<'_>, key: PartitionKey, block: &Block) {
     let settled = &mut context.group.log.settled;
     if !settled.manifest.set_flaw(key, block, Flaw::Rotten) {
         return;
@@ -34,7 +34,7 @@ pub(crate) fn on_rotten(context: &mut SettleContext<'_>, key: PartitionKey, bloc
 /// Marks a file for a rewrite, because some of its bytes can't be read. The rewrite finds its
 /// damaged blocks, and also gets rid of a bad sector between them. Returns whether the damage is
 /// new.
-pub(crate) fn on_unreadable(context: &mut SettleContext<'_>, file: DenseId) -> bool {
+pub(crate) fn on_unreadable(context: &mut Context<'_>, file: DenseId) -> bool {
     let settled = &mut context.group.log.settled;
     let file = settled.manifest.file_mut(file);
     let is_new = file.is_some_and(|file| !std::mem::replace(&mut file.is_frail, true));

@@ -11,7 +11,7 @@ use crate::dense::Block;
 use crate::dense::jobs::copy::BatchRange;
 use crate::dense::manifest::Flaw;
 use crate::shard::peers::wire::settled::WantedRange;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
@@ -30,7 +30,7 @@ impl Salvaged {
     /// intact batches. Blocks that an earlier call has returned are skipped.
     pub fn next_damaged_blocks(
         &mut self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         missing: &[WantedRange],
     ) -> Vec<(PartitionKey, Block)> {
         let files = context.group.log.settled.manifest.files();
@@ -44,7 +44,7 @@ impl Salvaged {
 }
 
 fn rotten_within(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     (key, offsets): WantedRange,
 ) -> impl Iterator<Item = (PartitionKey, Block)> {
     let manifest = &context.group.log.settled.manifest;
@@ -57,7 +57,7 @@ fn rotten_within(
 /// This node's damaged blocks that overlap the offsets of `salvaged_batches`, the batches that look
 /// intact in another node's damaged blocks.
 pub(super) fn of_salvaged(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     salvaged_batches: &[BatchRange],
 ) -> Vec<(PartitionKey, Block)> {
     let mut damaged_blocks = Vec::new();
@@ -75,7 +75,7 @@ pub(super) fn of_salvaged(
 /// (`damaged_blocks`) that no fetched records replace. Returns the index of each added range, with
 /// the block from which the job fills it.
 pub(super) fn add_ranges(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     batch_ranges: &mut Vec<BatchRange>,
     damaged_blocks: &[(PartitionKey, Block)],
 ) -> BTreeMap<usize, Block> {

@@ -11,7 +11,7 @@ use crate::dense::manifest::Flaw;
 use crate::dense::{Block, Cleaned};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::wire::settled::{SettledAnswer, WantedRange};
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::Proposal;
 use crate::shard::storage::settle::repair::damage::on_rotten;
 use crate::shard::storage::settle::repair::pending_deletions::PendingDeletions;
@@ -51,7 +51,7 @@ impl Giver {
     /// answered.
     pub fn on_question(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         from: NodeId,
         wanted: Vec<WantedRange>,
         reply: ReplyTo,
@@ -65,7 +65,7 @@ impl Giver {
     }
 
     /// Sends the current answer once a job has read its blocks, and begins the next one.
-    pub fn on_given(&mut self, context: &mut SettleContext<'_>, given: Given) -> Option<Proposal> {
+    pub fn on_given(&mut self, context: &mut Context<'_>, given: Given) -> Option<Proposal> {
         context.group.snapshots.reads_settled_for = None;
         if let Some(PendingAnswer { reply, done, next }) = self.current.take() {
             let answer = SettledAnswer::Records { batch_ranges: given.batch_ranges, done, next };
@@ -78,7 +78,7 @@ impl Giver {
     }
 
     /// Proposes to read the blocks for the oldest question, as many as fit into one answer.
-    fn read_next(&mut self, context: &mut SettleContext<'_>) -> Option<Proposal> {
+    fn read_next(&mut self, context: &mut Context<'_>) -> Option<Proposal> {
         let RangesQuestion { from, wanted, reply } = self.waiting.pop_front()?;
         let mut answer = PendingAnswer { reply, done: 0, next: Offset(0) };
         let mut batch_ranges = Vec::new();
@@ -115,7 +115,7 @@ impl Giver {
 /// reading any batches. Each part that has records comes with the block from which a job reads
 /// them.
 fn empty_ranges(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     asker: NodeId,
     key: PartitionKey,
     offsets: Range<Offset>,

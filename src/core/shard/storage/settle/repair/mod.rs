@@ -18,7 +18,7 @@ mod refetch;
 mod scrub;
 mod session;
 
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::Proposal;
 use hutong_protocol::model::failure::IoFailure;
 
@@ -34,13 +34,13 @@ pub(super) struct Repairer {
 impl Repairer {
     /// Asks another member for the records of one of this node's files, in case that member has
     /// compacted them further.
-    pub fn refetch(&mut self, context: &mut SettleContext<'_>) -> Option<Proposal> {
+    pub fn refetch(&mut self, context: &mut Context<'_>) -> Option<Proposal> {
         let (file, wanted) = self.refetch.next_file(context)?;
         self.pull.begin_session(context, wanted, Some(file))
     }
 
     /// Handles the result of the job that writes another member's records to disk.
-    pub fn on_stored(&mut self, context: &mut SettleContext<'_>, failure: Option<&IoFailure>) {
+    pub fn on_stored(&mut self, context: &mut Context<'_>, failure: Option<&IoFailure>) {
         if self.pull.on_stored(context, failure) == pull::PullPurpose::Refetch && failure.is_none()
         {
             self.refetch.on_stored();

@@ -17,7 +17,7 @@ use crate::dense::jobs::copy::BatchRange;
 use crate::metadata::{Applied, Catalog, Command};
 use crate::shard::log::entry::ControlItem;
 use crate::shard::peers::wire::settled::WantedRange;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 
@@ -27,7 +27,7 @@ pub(super) struct PendingDeletions(BTreeMap<PartitionKey, Offset>);
 impl PendingDeletions {
     /// The deletions that `asker` may be told of. There are only any if this node leads, has
     /// committed nothing in its term, and may need the asker's vote for that.
-    pub fn for_member(context: &SettleContext<'_>, asker: NodeId) -> PendingDeletions {
+    pub fn for_member(context: &Context<'_>, asker: NodeId) -> PendingDeletions {
         let log = &context.group.log;
         let mut deleted_until = BTreeMap::new();
         let is_voter = log.replica.group_members().voters.contains(&asker);
@@ -56,7 +56,7 @@ impl PendingDeletions {
     /// node lacks and is about to delete.
     pub fn batch_ranges(
         &self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         key: PartitionKey,
         offsets: Range<Offset>,
     ) -> Vec<BatchRange> {

@@ -16,7 +16,7 @@ use crate::dense::jobs::{NewFile, Task};
 use crate::dense::{Block, Cleaned, JobSlot};
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::wire::settled::{SettledAnswer, WantedRange};
-use crate::shard::storage::settle::context::{Allowed, SettleContext};
+use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::storage::settle::journal_claims::{first_needed, release};
 use crate::shard::storage::settle::pauses::{Backoff, PAUSE};
@@ -99,7 +99,7 @@ impl Pull {
     /// segment.
     pub fn on_journal_repair(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         at: Position,
         is_repaired: bool,
     ) {
@@ -119,11 +119,7 @@ impl Pull {
 
     /// Begins to ask another member if this node lacks settled records. Stops waiting for a member
     /// whose answer is overdue.
-    pub fn propose(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        job_slots: &JobSlots,
-    ) -> Option<Proposal> {
+    pub fn propose(&mut self, context: &mut Context<'_>, job_slots: &JobSlots) -> Option<Proposal> {
         if let Some(session) = self.session.take_if(|session| context.has_come(session.deadline)) {
             self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
             return self.end_session(context, session);
@@ -176,7 +172,7 @@ impl Pull {
     /// Begins a repair session, which asks a member for these records.
     pub fn begin_session(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         mut wanted: Vec<WantedRange>,
         refetches: Option<DenseId>,
     ) -> Option<Proposal> {
@@ -194,7 +190,7 @@ impl Pull {
 
     /// Lists the missing records. It logs when records first go missing, and when none are missing
     /// any more.
-    fn find_missing(&mut self, context: &mut SettleContext<'_>) -> Vec<WantedRange> {
+    fn find_missing(&mut self, context: &mut Context<'_>) -> Vec<WantedRange> {
         let mut wanted = Vec::new();
         for partition in context.partitions().iter() {
             if !context.catalog.was_deleted(partition.key) {
@@ -223,7 +219,7 @@ impl Pull {
 
     /// Frees the partitions from needing the journal up to an unrepairable entry. Returns the
     /// records that some of them must first get from another replica.
-    fn bypass_lost_entry(&mut self, context: &mut SettleContext<'_>) -> Vec<WantedRange> {
+    fn bypass_lost_entry(&mut self, context: &mut Context<'_>) -> Vec<WantedRange> {
         let lost = self.lost_entry.take().filter(|_| !context.group.is_installing());
         let Some(lost) = lost else { return Vec::new() };
         let mut wanted = Vec::new();
@@ -246,11 +242,7 @@ impl Pull {
 
     /// Sends the next request of a repair session, or ends the session if the member can't be
     /// reached.
-    fn ask(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        mut session: RepairSession,
-    ) -> Option<Proposal> {
+    fn ask(&mut self, context: &mut Context<'_>, mut session: RepairSession) -> Option<Proposal> {
         let deadline = context.now.time + ANSWER_TIMEOUT * (1 << self.doublings);
         if !session.ask(context, deadline) {
             return self.end_session(context, session);
@@ -263,7 +255,7 @@ impl Pull {
     /// session.
     pub fn on_answer(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         from: NodeId,
         number: u64,
         answer: SettledAnswer,
@@ -281,7 +273,7 @@ impl Pull {
 
     fn end_session(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         session: RepairSession,
     ) -> Option<Proposal> {
         let RepairSession {
@@ -308,7 +300,7 @@ impl Pull {
     /// the batches that can be salvaged from this node's damaged blocks (`damaged_blocks`).
     fn store(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         mut batch_ranges: Vec<BatchRange>,
         salvaged_batches: Vec<BatchRange>,
         damaged_blocks: &[(PartitionKey, Block)],
@@ -334,7 +326,7 @@ impl Pull {
 
     /// Notes that a repair session has brought no records, so that the next one asks another
     /// member.
-    pub fn on_vain_session(&mut self, context: &mut SettleContext<'_>) {
+    pub fn on_vain_session(&mut self, context: &mut Context<'_>) {
         self.vain_sessions += 1;
         self.has_asked_all = self.vain_sessions.is_multiple_of(context.other_members().len() + 1);
         self.not_before = context.now.time + if self.has_asked_all { PAUSE } else { RETRY_PAUSE };
@@ -356,7 +348,7 @@ impl Pull {
     /// were fetched.
     pub(super) fn on_stored(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         failure: Option<&IoFailure>,
     ) -> PullPurpose {
         let now = context.now.time;
@@ -383,7 +375,7 @@ impl Pull {
 }
 
 /// Logs the first missing records, and what is done about them.
-fn log_loss(context: &mut SettleContext<'_>, (key, offsets): &WantedRange) {
+fn log_loss(context: &mut Context<'_>, (key, offsets): &WantedRange) {
     let (level, then) = if context.group.is_installing() {
         (LogLevel::Info, "They are fetched as a part of the snapshot")
     } else if context.is_only_member() {
@@ -405,7 +397,7 @@ fn log_loss(context: &mut SettleContext<'_>, (key, offsets): &WantedRange) {
 /// The state of a partition's compaction once these fetched batch ranges are stored. `None` if it
 /// was never compacted, here or on the member that sent them.
 fn cleaned_with(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     batch_ranges: &[BatchRange],
 ) -> Option<(PartitionKey, Cleaned)> {
     let key = batch_ranges[0].key;

@@ -8,7 +8,7 @@
 use crate::dense::Block;
 use crate::dense::jobs::copy::BatchRange;
 use crate::shard::peers::wire::settled::WantedRange;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::pauses::Backoff;
 use hutong_protocol::model::ids::DenseId;
 use hutong_protocol::model::time::Time;
@@ -26,10 +26,7 @@ pub(super) struct Refetch {
 impl Refetch {
     /// Chooses a dense file whose records are fetched from another node now, in case that node has
     /// compacted them further. Returns the file, and its offset ranges of compacted topics.
-    pub fn next_file(
-        &mut self,
-        context: &SettleContext<'_>,
-    ) -> Option<(DenseId, Vec<WantedRange>)> {
+    pub fn next_file(&mut self, context: &Context<'_>) -> Option<(DenseId, Vec<WantedRange>)> {
         if context.now.time < self.not_before {
             return None;
         }
@@ -52,7 +49,7 @@ impl Refetch {
 /// The offsets of a file's blocks of compacted topics. Blocks that follow a damaged or stale block
 /// of another file are left out: a restart only finds stale blocks if they are replaced in the
 /// order of their offsets.
-fn compacted_in(context: &SettleContext<'_>, file: DenseId) -> Vec<WantedRange> {
+fn compacted_in(context: &Context<'_>, file: DenseId) -> Vec<WantedRange> {
     let manifest = &context.group.log.settled.manifest;
     let mut wanted = Vec::new();
     for (key, blocks) in manifest.partitions().filter(|(key, _)| context.compaction(*key).is_some())
@@ -67,11 +64,7 @@ fn compacted_in(context: &SettleContext<'_>, file: DenseId) -> Vec<WantedRange> 
 
 /// Whether these fetched batch ranges are more than a quarter smaller than the blocks of the file
 /// that they would replace.
-pub(super) fn pays(
-    context: &SettleContext<'_>,
-    file: DenseId,
-    batch_ranges: &[BatchRange],
-) -> bool {
+pub(super) fn pays(context: &Context<'_>, file: DenseId, batch_ranges: &[BatchRange]) -> bool {
     let mut old_bytes = 0;
     let mut new_bytes = 0;
     for BatchRange { key, offsets, batches, .. } in batch_ranges {

@@ -14,7 +14,7 @@ use crate::dense::jobs::check::{Check, FoundDamage};
 use crate::dense::manifest::Flaw;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::repair::scrub::SCRUB_RETRY_PAUSE;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::Proposal;
 use crate::shard::storage::settle::repair::damage::{on_rotten, on_unreadable};
 use hutong_protocol::model::ids::DenseId;
@@ -48,7 +48,7 @@ pub(in crate::shard::storage::settle) struct Scrub {
 
 impl Scrub {
     /// Proposes to check the next file, if it is time.
-    pub fn propose(&mut self, context: &mut SettleContext<'_>) -> Option<Proposal> {
+    pub fn propose(&mut self, context: &mut Context<'_>) -> Option<Proposal> {
         if let Some(recheck) = self.recheck(context) {
             return Some(recheck);
         }
@@ -88,7 +88,7 @@ impl Scrub {
     }
 
     /// Proposes to read the damaged blocks of one file again, if it is time.
-    fn recheck(&mut self, context: &SettleContext<'_>) -> Option<Proposal> {
+    fn recheck(&mut self, context: &Context<'_>) -> Option<Proposal> {
         let manifest = &context.group.log.settled.manifest;
         let flawed = manifest.files().iter().filter(|(_, file)| !file.flaws.is_empty());
         let flawed = Vec::from_iter(flawed.map(|(id, _)| *id));
@@ -103,7 +103,7 @@ impl Scrub {
 
     /// Records the damage that a job's check of a file has found, or clears it if the blocks were
     /// read intact.
-    pub fn on_checked(&self, context: &mut SettleContext<'_>, checked: &FoundDamage) {
+    pub fn on_checked(&self, context: &mut Context<'_>, checked: &FoundDamage) {
         let FoundDamage { file: id, rotten, is_frail, has_bad_sector } = checked;
         let Some(file) = context.group.log.settled.manifest.file_mut(*id) else { return };
         if rotten.is_empty() {
@@ -125,7 +125,7 @@ impl Scrub {
 }
 
 /// Proposes to read the wanted blocks of a file.
-fn check(context: &SettleContext<'_>, id: DenseId, is_wanted: impl Fn(&Block) -> bool) -> Proposal {
+fn check(context: &Context<'_>, id: DenseId, is_wanted: impl Fn(&Block) -> bool) -> Proposal {
     let manifest = &context.group.log.settled.manifest;
     let mut wanted = Vec::new();
     for (key, blocks) in manifest.partitions() {

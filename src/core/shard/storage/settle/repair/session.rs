@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::dense::jobs::copy::BatchRange;
 use crate::dense::manifest::Flaw;
 use crate::shard::peers::wire::settled::{SettledAnswer, SettledQuestion, WantedRange};
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
 use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey};
 use hutong_protocol::model::position::Offset;
@@ -59,7 +59,7 @@ impl RepairSession {
     }
 
     /// Sends the next question. Returns false if the member can't be reached.
-    pub fn ask(&mut self, context: &mut SettleContext<'_>, deadline: Time) -> bool {
+    pub fn ask(&mut self, context: &mut Context<'_>, deadline: Time) -> bool {
         let wanted = self.wanted.iter().take(SETTLED_QUESTION_ITEMS_MAX).cloned();
         let question = SettledQuestion::Records(wanted.collect());
         self.number = context.now.time.0.max(self.number + 1);
@@ -71,7 +71,7 @@ impl RepairSession {
     /// Takes the member's answer. Returns whether another question should follow.
     pub fn on_answer(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         replacing: &mut Replacing,
         answer: SettledAnswer,
     ) -> bool {
@@ -89,7 +89,7 @@ impl RepairSession {
     /// false if the range shows that more is missing than this session asks for.
     fn take(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         replacing: &mut Replacing,
         mut batch_range: BatchRange,
     ) -> bool {
@@ -152,6 +152,6 @@ impl RepairSession {
 
 /// The most bytes of batch ranges that a repair session gathers. It may gather as many bytes of
 /// salvaged batches.
-fn memory_bytes(context: &SettleContext<'_>) -> usize {
+fn memory_bytes(context: &Context<'_>) -> usize {
     context.config.memory.settled_gather / context.group_count
 }

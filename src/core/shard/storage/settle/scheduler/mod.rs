@@ -24,7 +24,7 @@ use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::wire::settled::{SettledAnswer, SettledQuestion};
 use crate::shard::storage::settle::compaction::{Compactor, DueRound, Findings, tombstones};
-use crate::shard::storage::settle::context::{Allowed, SettleContext};
+use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::erasing::{Eraser, outdated_files};
 use crate::shard::storage::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::storage::settle::journal_claims::oldest_needed;
@@ -100,7 +100,7 @@ impl Scheduler {
     }
 
     /// Removes the files that are no longer needed, and starts the jobs that are due.
-    pub fn plan(&mut self, context: &mut SettleContext<'_>) {
+    pub fn plan(&mut self, context: &mut Context<'_>) {
         let log = &mut context.group.log;
         log.settled.due = None;
         log.settled.erasures.follow_moves(context.catalog, &log.stores.moves, &log.journal);
@@ -149,7 +149,7 @@ impl Scheduler {
     }
 
     /// Carries out a proposal.
-    fn accept(&mut self, context: &mut SettleContext<'_>, proposal: Option<Proposal>) {
+    fn accept(&mut self, context: &mut Context<'_>, proposal: Option<Proposal>) {
         match proposal {
             None => {}
             Some(Proposal::Start(job)) => self.job_slots.start(context, *job),
@@ -168,7 +168,7 @@ impl Scheduler {
         !self.job_slots.is_running(JobSlot::Rewrite) && !self.repairer.pull.is_asking()
     }
 
-    fn plan_repair(&mut self, context: &mut SettleContext<'_>) {
+    fn plan_repair(&mut self, context: &mut Context<'_>) {
         let proposal = self.repairer.pull.propose(context, &self.job_slots);
         self.accept(context, proposal);
         if std::mem::take(&mut self.repairer.pull.has_bypassed_entry) {
@@ -180,7 +180,7 @@ impl Scheduler {
 
     /// Frees space for a snapshot that doesn't fit on the disk. A group doesn't settle or compact
     /// while it installs a snapshot, but it rewrites wasteful files, and refetches compacted ones.
-    fn make_room_for_snapshot(&mut self, context: &mut SettleContext<'_>) {
+    fn make_room_for_snapshot(&mut self, context: &mut Context<'_>) {
         if context.group.snapshot().is_none() {
             return;
         }
@@ -198,7 +198,7 @@ impl Scheduler {
         self.accept(context, proposal);
     }
 
-    fn plan_tiering(&mut self, context: &mut SettleContext<'_>, notes: &TieringNotes) {
+    fn plan_tiering(&mut self, context: &mut Context<'_>, notes: &TieringNotes) {
         if !has_bucket(context) {
             return;
         }
@@ -216,7 +216,7 @@ impl Scheduler {
         self.accept(context, proposal);
     }
 
-    fn plan_settle_job(&mut self, context: &mut SettleContext<'_>, notes: SettleNotes) {
+    fn plan_settle_job(&mut self, context: &mut Context<'_>, notes: SettleNotes) {
         let must_go = MustGo {
             damaged_until: self.repairer.pull.damaged_until,
             erased_until: self.eraser.erased_until,
@@ -233,7 +233,7 @@ impl Scheduler {
     /// settle job is hurried.
     fn check_compaction(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         slots: impl IntoIterator<Item = usize>,
     ) -> Findings {
         let findings = self.compactor.check(context, &self.job_slots, slots);
@@ -247,7 +247,7 @@ impl Scheduler {
     /// wait for the disk's idle time. The `outdated` files have values that compaction has removed.
     fn plan_rewrite(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         due: &[DueRound],
         outdated: &BTreeSet<DenseId>,
     ) {
@@ -269,7 +269,7 @@ impl Scheduler {
     /// Asks the kind of work whose turn it is for a proposal.
     fn take_rewrite_turn(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         due: &[DueRound],
         outdated: &BTreeSet<DenseId>,
         is_deadline_waiting: bool,
@@ -287,7 +287,7 @@ impl Scheduler {
     }
 
     /// Removes the files without live blocks, unless a job or a backup still reads them.
-    fn remove_dead_files(&mut self, context: &mut SettleContext<'_>) {
+    fn remove_dead_files(&mut self, context: &mut Context<'_>) {
         let log = &mut context.group.log;
         self.dead_files.append(&mut self.repairer.pull.replaced_files);
         self.dead_files.extend(log.settled.manifest.take_dead());
@@ -303,7 +303,7 @@ impl Scheduler {
     /// may be dropped.
     pub fn on_question(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         from: NodeId,
         question: SettledQuestion,
         reply: ReplyTo,
@@ -322,7 +322,7 @@ impl Scheduler {
     /// Passes another member's answer to the work that has sent the request with this number.
     pub fn on_answer(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         from: NodeId,
         number: u64,
         answer: SettledAnswer,
@@ -341,7 +341,7 @@ impl Scheduler {
     /// Passes on the outcome of the repair of a journal entry.
     pub fn on_journal_repair(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         at: Position,
         is_repaired: bool,
     ) {
@@ -352,25 +352,25 @@ impl Scheduler {
     }
 
     /// Notes that the journal has got another segment, which shows that the disk has room.
-    pub fn on_journal_grown(&mut self, context: &SettleContext<'_>) {
+    pub fn on_journal_grown(&mut self, context: &Context<'_>) {
         self.repairer.pull.on_room(context.now.time);
     }
 
     /// Handles a report that the disk is 80 % full: records must go to the bucket and leave the
     /// disk early.
-    pub fn on_short_disk(&mut self, context: &mut SettleContext<'_>) {
+    pub fn on_short_disk(&mut self, context: &mut Context<'_>) {
         self.tiering.on_short_disk(context);
         self.job_slots.hurry(context, JobSlot::Pack);
     }
 }
 
-fn all_outdated_files(context: &SettleContext<'_>) -> BTreeSet<DenseId> {
+fn all_outdated_files(context: &Context<'_>) -> BTreeSet<DenseId> {
     outdated_files(context, context.group.log.settled.manifest.with_outdated())
 }
 
 /// Ends a backup's pin on the journal and the dense files, once the pin has expired or the disk is
 /// full.
-fn end_backups_pin(context: &mut SettleContext<'_>) {
+fn end_backups_pin(context: &mut Context<'_>) {
     if let Some(until) = context.group.log.settled.pinned_until
         && (context.has_come(until) || context.is_disk_full())
     {
@@ -379,7 +379,7 @@ fn end_backups_pin(context: &mut SettleContext<'_>) {
 }
 
 /// Removes the blocks of deleted records from the manifest.
-fn forget_deleted_blocks(context: &mut SettleContext<'_>) {
+fn forget_deleted_blocks(context: &mut Context<'_>) {
     if context.group.is_installing() {
         // The snapshot may be older than the deletion of a topic, so the catalog is asked.
         let start = |key| (!context.catalog.was_deleted(key)).then_some(Offset(i64::MIN));

@@ -11,7 +11,7 @@ use crate::dense::JobSlot;
 use crate::shard::log::settled::Waits;
 use crate::shard::peers::wire::settled::CleanedAsked;
 use crate::shard::storage::settle::compaction::{DueRound, sort_by_priority, tombstones};
-use crate::shard::storage::settle::context::{Allowed, SettleContext};
+use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::erasing::outdated_files;
 use crate::shard::storage::settle::journal_claims::oldest_needed;
 use crate::shard::storage::settle::keeping::{SettleNotes, Settlers};
@@ -38,7 +38,7 @@ pub(super) struct PlanningPass {
 }
 
 impl PlanningPass {
-    fn begin(context: &mut SettleContext<'_>) -> PlanningPass {
+    fn begin(context: &mut Context<'_>) -> PlanningPass {
         context.group.log.partitions.planned_oldest.get_or_insert(Position(0));
         let for_settle_job = SettleNotes {
             oldest: context.group.log.applied().end,
@@ -53,7 +53,7 @@ impl PlanningPass {
 impl Scheduler {
     /// Does one time slice of work that was too much for one turn: of a job's report, or else of a
     /// planning pass.
-    pub fn step(&mut self, context: &mut SettleContext<'_>) {
+    pub fn step(&mut self, context: &mut Context<'_>) {
         if !self.reports.is_empty() {
             return self.take_in_report(context);
         }
@@ -87,7 +87,7 @@ impl Scheduler {
     /// them to `planning`.
     fn take_notes(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         slots: Range<usize>,
         planning: &mut PlanningPass,
     ) {
@@ -113,7 +113,7 @@ impl Scheduler {
         planning.due.truncate(2 * context.config.slice_items);
     }
 
-    fn plan_noted_settle_job(&mut self, context: &mut SettleContext<'_>, notes: SettleNotes) {
+    fn plan_noted_settle_job(&mut self, context: &mut Context<'_>, notes: SettleNotes) {
         let log = &mut context.group.log;
         log.settled.manifest.drop_empty_rows();
         log.partitions.planned_oldest = Some(notes.oldest);
@@ -127,7 +127,7 @@ impl Scheduler {
 
     /// Plans the jobs on dense files, once `planning` has the facts of all partitions. Only the
     /// settle job is planned separately.
-    fn end_planning(&mut self, context: &mut SettleContext<'_>, planning: PlanningPass) {
+    fn end_planning(&mut self, context: &mut Context<'_>, planning: PlanningPass) {
         let log = &mut context.group.log;
         log.settled.waits = planning.waits;
         let due_slots = planning.due.iter().filter_map(|due| log.partitions.slot(due.key));

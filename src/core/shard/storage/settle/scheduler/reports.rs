@@ -8,7 +8,7 @@ use std::mem::take;
 use crate::dense::jobs::{Done, Stop};
 use crate::dense::{Directory, JobSlot, Report};
 use crate::shard::boundary::output::LogLevel;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::pauses::{PAUSE, WARNING_PAUSE};
 use crate::shard::storage::settle::repair::damage::on_rotten;
 use crate::shard::storage::settle::scheduler::Scheduler;
@@ -16,7 +16,7 @@ use hutong_protocol::model::failure::IoFailure;
 
 impl Scheduler {
     /// Handles the report that a job is over, or that a round of compaction has finished a file.
-    pub fn on_report(&mut self, context: &mut SettleContext<'_>, report: Report) {
+    pub fn on_report(&mut self, context: &mut Context<'_>, report: Report) {
         if matches!(report.job_slot, JobSlot::Answer | JobSlot::Pack) {
             return self.finish(context, report);
         }
@@ -32,7 +32,7 @@ impl Scheduler {
 
     /// Processes one time slice of the oldest report: first its files, and then the partitions of a
     /// settle job.
-    pub(super) fn take_in_report(&mut self, context: &mut SettleContext<'_>) {
+    pub(super) fn take_in_report(&mut self, context: &mut Context<'_>) {
         let Some(mut report) = self.reports.pop_front() else { return };
         let items = context.config.slice_items;
         if let Some(part) = report.files.iter_mut().find_map(|file| file.take_part(items)) {
@@ -54,7 +54,7 @@ impl Scheduler {
     }
 
     /// Adds the files that are left in a job's report to the manifest, and handles its outcome.
-    fn finish(&mut self, context: &mut SettleContext<'_>, report: Report) {
+    fn finish(&mut self, context: &mut Context<'_>, report: Report) {
         if report.is_last() {
             self.job_slots.on_finished(report.job_slot);
         }
@@ -114,12 +114,7 @@ impl Scheduler {
     }
 
     /// Handles a job that couldn't write its file, and delays the next one of its kind.
-    fn on_failure(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        job_slot: JobSlot,
-        failure: &IoFailure,
-    ) {
+    fn on_failure(&mut self, context: &mut Context<'_>, job_slot: JobSlot, failure: &IoFailure) {
         let now = context.now.time;
         if job_slot == JobSlot::Settle {
             if *failure == IoFailure::NoSpace && self.keeper.on_no_room() {
@@ -143,7 +138,7 @@ impl Scheduler {
 }
 
 /// Adds the blocks of a new file to the manifest.
-fn list_in_manifest(context: &mut SettleContext<'_>, file: Directory) {
+fn list_in_manifest(context: &mut Context<'_>, file: Directory) {
     let mut keys = Vec::from_iter(file.blocks.iter().map(|(key, _)| *key));
     keys.dedup();
     context.group.log.settled.manifest.add(file);

@@ -17,7 +17,7 @@ use std::time::Duration;
 use crate::packs::{PackList, PackStore};
 use crate::shard::boundary::bucket::{BucketRequest, ObjectFailure};
 use crate::shard::log::packed::Packed;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::pauses::PAUSE;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
@@ -97,7 +97,7 @@ impl Checks {
 
     /// Updates the list of the packs whose records are also on this disk. Checks that these packs
     /// are in the bucket, unless they have passed a check already.
-    pub fn plan(&mut self, context: &mut SettleContext<'_>) {
+    pub fn plan(&mut self, context: &mut Context<'_>) {
         if context.bucket_owner().is_none() || !context.group.is_current() {
             return;
         }
@@ -121,7 +121,7 @@ impl Checks {
     }
 
     /// Sends the wanted checks, as many as may be under way.
-    pub fn send(&mut self, context: &mut SettleContext<'_>) {
+    pub fn send(&mut self, context: &mut Context<'_>) {
         while context.bucket_owner().is_some()
             && self.asked.len() < CHECKS_MAX
             && let Some(number) = self.wanted.pop_first()
@@ -150,7 +150,7 @@ impl Checks {
     /// been dropped.
     pub fn on_checked(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         number: u32,
         result: &Result<(), ObjectFailure>,
     ) -> bool {

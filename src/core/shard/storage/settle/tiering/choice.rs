@@ -13,7 +13,7 @@ use crate::dense::Block;
 use crate::metadata::topic_config::TopicConfig;
 use crate::partition::Partition;
 use crate::shard::storage::settle::ages::prune;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::tiering::uploads::{PackBlocks, Uploads};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
@@ -80,7 +80,7 @@ struct Candidates {
 
 impl TieringNotes {
     /// Shows in the metrics how far the uploads are behind.
-    pub(super) fn update_metrics(&self, context: &mut SettleContext<'_>) {
+    pub(super) fn update_metrics(&self, context: &mut Context<'_>) {
         let waited = self.candidates.values().map(|class| class.waited).max().unwrap_or_default();
         let delay = waited.saturating_sub(pack_wait(context));
         let metrics = &mut context.group.log.settled.metrics;
@@ -94,7 +94,7 @@ impl UploadWaits {
     /// check in the Raft group's table of partitions.
     pub fn note_unpacked(
         &mut self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         uploads: &Uploads,
         slots: Range<usize>,
         notes: &mut TieringNotes,
@@ -144,14 +144,14 @@ impl UploadWaits {
 }
 
 /// How long settled records wait for a pack that isn't full.
-fn pack_wait(context: &SettleContext<'_>) -> Duration {
+fn pack_wait(context: &Context<'_>) -> Duration {
     Duration::from_millis(context.catalog.broker_config().bucket.pack_ms as u64)
 }
 
 /// A partition's settled blocks that belong in the bucket, and are neither there nor on their way,
 /// up to the first gap or flaw.
 fn unpacked(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     uploads: &Uploads,
     partition: &Partition,
 ) -> impl Iterator<Item = Block> {
@@ -172,7 +172,7 @@ fn unpacked(
 
 /// The blocks of the next pack, if one is full or has waited long enough.
 pub(super) fn next_pack(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     uploads: &Uploads,
     notes: &TieringNotes,
     is_disk_short: bool,
@@ -208,12 +208,7 @@ impl DiskOrder {
     /// A block of a kept segment is scattered over its file. So its place is estimated, on the
     /// assumption that the blocks of one partition divide the file evenly. Their timestamps would
     /// be a worse guess, since producers choose them.
-    fn of(
-        context: &SettleContext<'_>,
-        key: PartitionKey,
-        block: &Block,
-        taken: &[Block],
-    ) -> DiskOrder {
+    fn of(context: &Context<'_>, key: PartitionKey, block: &Block, taken: &[Block]) -> DiskOrder {
         if !block.is_scattered() {
             return DiskOrder { file: block.file, within_file: block.at };
         }
@@ -228,11 +223,7 @@ impl DiskOrder {
 /// Takes blocks of these partitions in the order in which they lie on the disk, until a pack is
 /// full. A full pack still takes the blocks that are scattered over the same pages as its last one.
 /// Otherwise the next pack would read those pages again.
-fn choose_blocks(
-    context: &SettleContext<'_>,
-    uploads: &Uploads,
-    keys: &[PartitionKey],
-) -> PackBlocks {
+fn choose_blocks(context: &Context<'_>, uploads: &Uploads, keys: &[PartitionKey]) -> PackBlocks {
     let sizes = context.config.memory.packs;
     // Each partition's blocks that aren't chosen yet, and a heap of the first of each.
     let mut unchosen = Vec::new();

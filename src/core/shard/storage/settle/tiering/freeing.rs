@@ -18,7 +18,7 @@ use crate::shard::log::Log;
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::read_barrier::BarrierProof;
 use crate::shard::storage::settle::ages::prune;
-use crate::shard::storage::settle::context::{Allowed, SettleContext};
+use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::tiering::checks::{Checks, Passed};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
@@ -56,7 +56,7 @@ pub(super) struct Freeing {
 /// Whether a partition's settled blocks leave the disk so soon that copying them for faster reads
 /// isn't worth it.
 pub(in crate::shard::storage::settle) fn leaves_disk_soon(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     key: PartitionKey,
 ) -> bool {
     context.storage_settings(key).map(|topic| topic.tiering).is_some_and(|tiering| {
@@ -68,12 +68,12 @@ pub(in crate::shard::storage::settle) fn leaves_disk_soon(
 
 impl Freeing {
     /// Whether the disk is full, or was lately reported to be 80 % full.
-    pub fn is_disk_short(&self, context: &SettleContext<'_>) -> bool {
+    pub fn is_disk_short(&self, context: &Context<'_>) -> bool {
         context.now.time < self.short_until || context.is_disk_full()
     }
 
     /// Handles a report that the disk is 80 % full: more files lose their uploaded blocks early.
-    pub fn on_short_disk(&mut self, context: &mut SettleContext<'_>) {
+    pub fn on_short_disk(&mut self, context: &mut Context<'_>) {
         let files = context.group.log.settled.manifest.files();
         let next = files.range(self.first_spared_file..).take(files.len().div_ceil(SHORT_STEPS));
         if let Some((last, _)) = next.last() {
@@ -85,7 +85,7 @@ impl Freeing {
 
     /// Takes a checkpoint if there are new packs. Records only leave the disk once a checkpoint
     /// says that they are packed, so that a start doesn't miss them.
-    pub fn checkpoint_new_packs(&mut self, context: &mut SettleContext<'_>) {
+    pub fn checkpoint_new_packs(&mut self, context: &mut Context<'_>) {
         let log = &context.group.log;
         let saved = &log.settled.packed.saved;
         let packs = &log.stores.packs;
@@ -107,7 +107,7 @@ impl Freeing {
     /// bucket. `slots` are indexes into the Raft group's table of partitions.
     pub fn free_blocks(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         checks: &mut Checks,
         slots: Range<usize>,
     ) {
@@ -155,7 +155,7 @@ impl Freeing {
     /// The first blocks of a partition, as far as they are packed and needn't stay on the disk.
     fn due_blocks<'a>(
         &mut self,
-        context: &'a SettleContext<'_>,
+        context: &'a Context<'_>,
         proof: BarrierProof<'_>,
         partition: &Partition,
         packed_end: UploadedEnd,

@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::packs::record::decode_index;
-use crate::packs::{ObjectName, PackList};
+use crate::packs::{Name, PackList};
 use crate::shard::boundary::bucket::BucketRequest;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::pauses::PAUSE;
 use hutong_protocol::model::time::Time;
 
@@ -36,12 +36,7 @@ pub(super) struct Loading {
 
 impl Loading {
     /// Reads the next indexes. The whole list is filled if it `is_needed` now or was a while ago.
-    pub fn go_on(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        is_needed: bool,
-        local_lacks_block: bool,
-    ) {
+    pub fn go_on(&mut self, context: &mut Context<'_>, is_needed: bool, local_lacks_block: bool) {
         let now = context.now.time;
         let is_installing = context.group.is_installing();
         let log = &mut context.group.log;
@@ -85,8 +80,8 @@ impl Loading {
     /// Adds an index to the lists. Returns false if it wasn't read, or is damaged.
     pub fn on_index(
         &mut self,
-        context: &mut SettleContext<'_>,
-        name: ObjectName,
+        context: &mut Context<'_>,
+        name: Name,
         object: Option<Bytes>,
     ) -> bool {
         let Some(packs) = object.and_then(|object| decode_index(name, &object)) else {

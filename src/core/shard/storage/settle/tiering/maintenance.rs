@@ -13,7 +13,7 @@ use bytes::Bytes;
 use crate::packs::{PackList, PackRecord};
 use crate::shard::boundary::bucket::BucketRequest;
 use crate::shard::log::packed::LOST_FOR;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::Proposal;
 use crate::shard::storage::settle::pauses::PAUSE;
 use crate::shard::storage::settle::tiering::uploads::{PackBlocks, PackOf, Uploads, append};
@@ -64,7 +64,7 @@ impl Maintenance {
 
     /// Schedules the rewrite of the indexes that name lost packs, whose `rescued` blocks are being
     /// uploaded again. Otherwise a node of the previous release would prefer the lost packs.
-    pub fn renew_indexes_of(&mut self, context: &SettleContext<'_>, rescued: &PackBlocks) {
+    pub fn renew_indexes_of(&mut self, context: &Context<'_>, rescued: &PackBlocks) {
         let log = &context.group.log;
         let Some(list) = &log.settled.packed.list else { return };
         for (key, blocks) in rescued {
@@ -84,7 +84,7 @@ impl Maintenance {
     /// rewritten. The `emptied` partitions may have no packed records any more.
     pub fn drop_dead(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         uploads: &Uploads,
         emptied: &[PartitionKey],
     ) {
@@ -110,7 +110,7 @@ impl Maintenance {
     }
 
     /// The packs and indexes without live records. It notes the sparse indexes on the way.
-    fn dead_objects(&mut self, context: &SettleContext<'_>, packs_max: usize) -> Vec<u32> {
+    fn dead_objects(&mut self, context: &Context<'_>, packs_max: usize) -> Vec<u32> {
         let log = &context.group.log;
         let store = &log.stores.packs;
         self.sparse_indexes.clear();
@@ -138,7 +138,7 @@ impl Maintenance {
 
     /// Notes which packs should be rewritten. Every `hutong.bucket.erase.ms`, all packs with
     /// deleted records are. If such a sweep has just ended, returns the time at which it began.
-    fn plan_rewrites(&mut self, context: &SettleContext<'_>) -> Option<Wallclock> {
+    fn plan_rewrites(&mut self, context: &Context<'_>) -> Option<Wallclock> {
         let log = &context.group.log;
         let now = context.now.wallclock;
         let list = log.settled.packed.whole_list().filter(|list| !list.packs().is_empty())?;
@@ -170,7 +170,7 @@ impl Maintenance {
     /// 4. The read of the next pack to rewrite.
     pub fn begin_next(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         uploads: &mut Uploads,
         is_urgent: bool,
     ) -> Option<Proposal> {
@@ -206,7 +206,7 @@ impl Maintenance {
 
     /// The next pack to rewrite. Lost packs come last. They are tried now and then, because an
     /// operator may have put them back, and their deleted records have a deadline.
-    fn next_pack_to_rewrite(&self, context: &SettleContext<'_>, list: &PackList) -> Option<u32> {
+    fn next_pack_to_rewrite(&self, context: &Context<'_>, list: &PackList) -> Option<u32> {
         let lost = &context.group.log.settled.packed.lost;
         let erase_ms = context.catalog.broker_config().bucket.erase_ms;
         let sparse_wait = Duration::from_millis((erase_ms / SPARSE_WAITS_PER_SWEEP) as u64);
@@ -224,7 +224,7 @@ impl Maintenance {
     /// failed.
     pub fn on_old_pack(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         uploads: &mut Uploads,
         number: u32,
         bytes: Option<Bytes>,
@@ -244,7 +244,7 @@ impl Maintenance {
 
 /// Up to `count_max` partitions whose packed records are all deleted, or whose topic is.
 fn dead_partitions(
-    context: &SettleContext<'_>,
+    context: &Context<'_>,
     uploads: &Uploads,
     emptied: &[PartitionKey],
     count_max: usize,

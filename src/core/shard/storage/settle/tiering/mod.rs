@@ -29,13 +29,13 @@ use bytes::Bytes;
 
 use crate::dense::Directory;
 use crate::dense::jobs::Stop;
-use crate::packs::{ObjectName, PackRecord};
+use crate::packs::{Name, PackRecord};
 use crate::replicated::Store;
 use crate::shard::boundary::bucket::{BucketState, ObjectFailure};
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::packed::{LOST_FOR, Loss, Lost};
-use crate::shard::storage::settle::context::{Allowed, SettleContext};
+use crate::shard::storage::settle::context::{Allowed, Context};
 use crate::shard::storage::settle::job_slots::{JobSlots, Proposal};
 use crate::shard::storage::settle::pauses::WARNING_PAUSE;
 use crate::shard::storage::settle::repair::damage::on_rotten;
@@ -67,7 +67,7 @@ pub(crate) struct Tiering {
 }
 
 /// Whether this node has a bucket, or the group has records in one.
-pub(super) fn has_bucket(context: &SettleContext<'_>) -> bool {
+pub(super) fn has_bucket(context: &Context<'_>) -> bool {
     context.config.bucket != BucketState::None || !context.group.log.stores.packs.is_empty()
 }
 
@@ -79,7 +79,7 @@ impl Tiering {
 
     /// Whether this node leads the group. If the term has changed, the leader's work of the earlier
     /// term is abandoned.
-    fn check_term(&mut self, context: &SettleContext<'_>) -> bool {
+    fn check_term(&mut self, context: &Context<'_>) -> bool {
         let log = &context.group.log;
         let leads = log.is_serving() && log.replica.is_leader() && context.group.is_current();
         let term = leads.then(|| log.replica.term());
@@ -97,7 +97,7 @@ impl Tiering {
     /// `slots` are the indexes to check in the Raft group's table of partitions.
     pub(super) fn check_partitions(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         slots: Range<usize>,
         notes: &mut TieringNotes,
     ) {
@@ -129,7 +129,7 @@ impl Tiering {
 
     /// Does the work that needs no job, once all partitions are checked. Returns whether the leader
     /// may propose uploads now.
-    pub(super) fn update(&mut self, context: &mut SettleContext<'_>, notes: &TieringNotes) -> bool {
+    pub(super) fn update(&mut self, context: &mut Context<'_>, notes: &TieringNotes) -> bool {
         self.freeing.checkpoint_new_packs(context);
         let has_no_bucket = context.config.bucket == BucketState::None;
         if has_no_bucket && context.group.log.needs_bucket(context.catalog) {
@@ -158,7 +158,7 @@ impl Tiering {
     /// from other members, it hurries the job that is in the way.
     pub(super) fn propose_rescue(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         job_slots: &JobSlots,
         may_fetch: bool,
     ) -> Option<Proposal> {
@@ -179,7 +179,7 @@ impl Tiering {
     /// job, if it needs one.
     pub(super) fn propose_maintenance(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         job_slots: &JobSlots,
     ) -> Option<Proposal> {
         if !has_room_for_maintenance(context)
@@ -195,7 +195,7 @@ impl Tiering {
     /// Proposes a pack of new records, if one is full or has waited long enough.
     pub(super) fn propose_pack(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         job_slots: &JobSlots,
         notes: &TieringNotes,
     ) -> Option<Proposal> {
@@ -208,19 +208,14 @@ impl Tiering {
     }
 
     /// Uploads a pack that a job has made.
-    pub(super) fn on_packed(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        file: Directory,
-        bytes: Bytes,
-    ) {
+    pub(super) fn on_packed(&mut self, context: &mut Context<'_>, file: Directory, bytes: Bytes) {
         self.check_term(context);
         self.uploads.on_packed(context, file, bytes);
     }
 
     /// Handles a job that couldn't make its pack. It may have met a damaged block, on the disk or
     /// in the old pack that it was to rewrite.
-    pub(super) fn on_pack_failed(&mut self, context: &mut SettleContext<'_>, stop: Stop) {
+    pub(super) fn on_pack_failed(&mut self, context: &mut Context<'_>, stop: Stop) {
         self.check_term(context);
         let old_pack = self.uploads.on_pack_failed(context);
         match (stop, old_pack) {
@@ -231,19 +226,19 @@ impl Tiering {
     }
 
     /// Handles a report that the disk is 80 % full.
-    pub(super) fn on_short_disk(&mut self, context: &mut SettleContext<'_>) {
+    pub(super) fn on_short_disk(&mut self, context: &mut Context<'_>) {
         self.freeing.on_short_disk(context);
     }
 
     /// Appends a record about the bucket to the journal, if this node leads.
-    pub fn append(&mut self, context: &mut SettleContext<'_>, record: &PackRecord) {
+    pub fn append(&mut self, context: &mut Context<'_>, record: &PackRecord) {
         if self.check_term(context) {
             uploads::append(context, record);
         }
     }
 
     /// Goes on filling the list of packed blocks, if it `is_needed` now or was a while ago.
-    pub fn load_list(&mut self, context: &mut SettleContext<'_>, is_needed: bool) {
+    pub fn load_list(&mut self, context: &mut Context<'_>, is_needed: bool) {
         let local_lacks_block = std::mem::take(&mut self.checks.list_lacks_block);
         self.loading.go_on(context, is_needed, local_lacks_block);
     }
@@ -251,8 +246,8 @@ impl Tiering {
     /// Handles the result of an upload.
     pub fn on_put(
         &mut self,
-        context: &mut SettleContext<'_>,
-        name: ObjectName,
+        context: &mut Context<'_>,
+        name: Name,
         result: Result<(), ObjectFailure>,
     ) {
         self.check_term(context);
@@ -265,8 +260,8 @@ impl Tiering {
     /// Handles the result of reading a whole object: an index, or a pack that is to be rewritten.
     pub fn on_object(
         &mut self,
-        context: &mut SettleContext<'_>,
-        name: ObjectName,
+        context: &mut Context<'_>,
+        name: Name,
         result: Result<Bytes, ObjectFailure>,
     ) {
         if let Err(failure) = &result {
@@ -287,7 +282,7 @@ impl Tiering {
     /// Handles the result of checking that a pack is in the bucket, and sends the next checks.
     pub fn on_pack_checked(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         number: u32,
         result: Result<(), ObjectFailure>,
     ) {
@@ -301,7 +296,7 @@ impl Tiering {
     }
 
     /// Handles a change in the state of the node's bucket.
-    pub fn on_bucket_state(&mut self, context: &mut SettleContext<'_>) {
+    pub fn on_bucket_state(&mut self, context: &mut Context<'_>) {
         if context.config.bucket == BucketState::Unproven {
             // The checks that packs exist are forgotten, since the bucket's address may lead to a
             // different bucket from now on.
@@ -311,12 +306,7 @@ impl Tiering {
     }
 
     /// Handles a failed read of the object with this number.
-    pub fn on_failure(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        number: u32,
-        failure: &ObjectFailure,
-    ) {
+    pub fn on_failure(&mut self, context: &mut Context<'_>, number: u32, failure: &ObjectFailure) {
         match failure {
             ObjectFailure::Missing => self.on_lost(context, number, Loss::Missing),
             ObjectFailure::Away(why) => self.warn(context, why),
@@ -324,7 +314,7 @@ impl Tiering {
     }
 
     /// Notes that an object is missing or damaged, and plans to upload its records again.
-    pub fn on_lost(&mut self, context: &mut SettleContext<'_>, number: u32, loss: Loss) {
+    pub fn on_lost(&mut self, context: &mut Context<'_>, number: u32, loss: Loss) {
         let log = &mut context.group.log;
         let now = context.now.time;
         let Some(name) = log.stores.packs.name(log.id, number) else { return };
@@ -349,7 +339,7 @@ impl Tiering {
         }
     }
 
-    fn warn(&mut self, context: &mut SettleContext<'_>, why: &str) {
+    fn warn(&mut self, context: &mut Context<'_>, why: &str) {
         if self.warnings.allows(context.now.time, WARNING_PAUSE) {
             context.log(LogLevel::Warn, &format!("the bucket can't be used now: {why}"));
         }
@@ -358,6 +348,6 @@ impl Tiering {
 
 /// Whether the journal has room for records about the maintenance of packs. On a full disk, its
 /// reserve is kept for the records of new packs, which free space.
-fn has_room_for_maintenance(context: &SettleContext<'_>) -> bool {
+fn has_room_for_maintenance(context: &Context<'_>) -> bool {
     !context.group.log.refuses_decisions()
 }

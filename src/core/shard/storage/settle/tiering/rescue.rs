@@ -10,7 +10,7 @@ use crate::dense::JobSlot;
 use crate::packs::{PackList, PackRecord};
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::wire::settled::WantedRange;
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::Proposal;
 use crate::shard::storage::settle::pauses::PAUSE;
 use crate::shard::storage::settle::tiering::uploads::{PackBlocks, append};
@@ -41,11 +41,7 @@ pub(super) enum RescueStep {
 impl Rescue {
     /// The next step, if objects are lost. `may_fetch` says that records could be fetched from
     /// another member now.
-    pub fn next_step(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        may_fetch: bool,
-    ) -> Option<RescueStep> {
+    pub fn next_step(&mut self, context: &mut Context<'_>, may_fetch: bool) -> Option<RescueStep> {
         if context.group.log.settled.packed.lost.is_empty() || !context.has_come(self.not_before) {
             return None;
         }
@@ -68,7 +64,7 @@ impl Rescue {
     /// another replica. The next search then finds them in this node's dense files.
     fn search_elsewhere(
         &mut self,
-        context: &mut SettleContext<'_>,
+        context: &mut Context<'_>,
         lost: Vec<WantedRange>,
         may_fetch: bool,
     ) -> Option<Proposal> {
@@ -93,14 +89,14 @@ impl Rescue {
 }
 
 /// The list of packed blocks, once all indexes were read that aren't lost.
-fn readable_list<'a>(context: &'a SettleContext<'_>) -> Option<&'a PackList> {
+fn readable_list<'a>(context: &'a Context<'_>) -> Option<&'a PackList> {
     let packed = &context.group.log.settled.packed;
     let list = packed.list.as_ref()?;
     list.lacking.iter().all(|index| packed.lost.contains_key(index)).then_some(list)
 }
 
 /// The packed records that can't be read from the bucket. `None` while that isn't known.
-fn lost_records(context: &SettleContext<'_>) -> Option<Vec<WantedRange>> {
+fn lost_records(context: &Context<'_>) -> Option<Vec<WantedRange>> {
     let log = &context.group.log;
     let list = readable_list(context)?;
     let store = &log.stores.packs;
@@ -114,7 +110,7 @@ fn lost_records(context: &SettleContext<'_>) -> Option<Vec<WantedRange>> {
 }
 
 /// The intact blocks on this disk that have these records, as many as fit into one pack.
-fn found_on_disk(context: &SettleContext<'_>, lost: &[WantedRange]) -> PackBlocks {
+fn found_on_disk(context: &Context<'_>, lost: &[WantedRange]) -> PackBlocks {
     let manifest = &context.group.log.settled.manifest;
     let sizes = context.config.memory.packs;
     let blocks = lost.iter().flat_map(|(key, offsets)| {
@@ -135,7 +131,7 @@ fn found_on_disk(context: &SettleContext<'_>, lost: &[WantedRange]) -> PackBlock
     found
 }
 
-fn log_lost_records(context: &mut SettleContext<'_>, lost: &[WantedRange]) {
+fn log_lost_records(context: &mut Context<'_>, lost: &[WantedRange]) {
     let named = lost.iter().take(NAMED_MAX).map(|(key, offsets)| {
         format!("offsets {} to {} of {}", offsets.start, offsets.end.0 - 1, context.describe(*key))
     });
@@ -150,7 +146,7 @@ fn log_lost_records(context: &mut SettleContext<'_>, lost: &[WantedRange]) {
 }
 
 /// Drops a lost index and the packs that it has listed. All their records are in other packs.
-fn drop_lost_index(context: &mut SettleContext<'_>) {
+fn drop_lost_index(context: &mut Context<'_>) {
     let store = &context.group.log.stores.packs;
     let lost = readable_list(context).and_then(|list| list.lacking.first());
     let Some((number, index)) = lost.and_then(|number| store.indexes.get_key_value(number)) else {

@@ -13,12 +13,12 @@ use siphasher::sip::SipHasher;
 use crate::dense::jobs::{Task, pack};
 use crate::dense::{Block, Directory, JobSlot};
 use crate::packs::record::{NO_PACK, encode_index};
-use crate::packs::{ObjectName, Pack, PackRecord, UploadedIndex};
+use crate::packs::{Name, Pack, PackRecord, UploadedIndex};
 use crate::replicated::Batch;
 use crate::shard::boundary::bucket::BucketRequest;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::states::{Decided, StateKind};
-use crate::shard::storage::settle::context::SettleContext;
+use crate::shard::storage::settle::context::Context;
 use crate::shard::storage::settle::job_slots::{JobSlots, NewJob, Proposal};
 use crate::shard::storage::settle::pauses::Backoff;
 use crate::shard::storage::settle::rewrites;
@@ -48,7 +48,7 @@ pub(super) struct Uploads {
 
 #[derive(Debug)]
 struct Upload {
-    name: ObjectName,
+    name: Name,
     replaces: Option<u32>,
     /// For each partition, the offset up to which its records are in the bucket after this upload.
     /// The map is empty unless the upload is a pack of new records.
@@ -95,7 +95,7 @@ impl Uploads {
     }
 
     /// Whether another upload may begin.
-    pub fn may_begin(&self, context: &SettleContext<'_>, job_slots: &JobSlots) -> bool {
+    pub fn may_begin(&self, context: &Context<'_>, job_slots: &JobSlots) -> bool {
         self.uploads.len() < PACKS_IN_FLIGHT_MAX
             && context.bucket_owner().is_some()
             && !job_slots.is_running(JobSlot::Pack)
@@ -106,7 +106,7 @@ impl Uploads {
         *self = Uploads { next_number: self.next_number, ..Uploads::default() };
     }
 
-    fn next_name(&mut self, context: &SettleContext<'_>) -> Option<ObjectName> {
+    fn next_name(&mut self, context: &Context<'_>) -> Option<Name> {
         let owner = context.bucket_owner()?;
         let log = &context.group.log;
         let number = self.next_number.max(log.stores.packs.next);
@@ -116,13 +116,13 @@ impl Uploads {
             (context.config.node.0, number, context.now.wallclock.0).hash(&mut random);
             random.finish()
         });
-        Some(ObjectName { owner, group: log.id, token, number })
+        Some(Name { owner, group: log.id, token, number })
     }
 
     /// Begins the upload of a pack of these blocks, and proposes the job that makes the pack.
     pub fn make_pack(
         &mut self,
-        context: &SettleContext<'_>,
+        context: &Context<'_>,
         blocks: PackBlocks,
         of: PackOf,
         is_urgent: bool,
@@ -150,12 +150,7 @@ impl Uploads {
     }
 
     /// Uploads an index of these packs.
-    pub fn put_index(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        packs: &[Pack],
-        replaces: Option<u32>,
-    ) {
+    pub fn put_index(&mut self, context: &mut Context<'_>, packs: &[Pack], replaces: Option<u32>) {
         let Some(index) = UploadedIndex::of(packs) else { return };
         let Some(name) = self.next_name(context) else { return };
         let stage = UploadStage::Sent(PackRecord::Indexed { name, replaces, index });
@@ -164,7 +159,7 @@ impl Uploads {
     }
 
     /// Sends a pack that a job has made to the bucket.
-    pub fn on_packed(&mut self, context: &mut SettleContext<'_>, file: Directory, bytes: Bytes) {
+    pub fn on_packed(&mut self, context: &mut Context<'_>, file: Directory, bytes: Bytes) {
         let pack = Pack::new(file.file.0, file.blocks);
         let upload = self.uploads.iter_mut().find(|upload| upload.name.number == pack.number);
         let Some(upload) = upload else { return };
@@ -176,7 +171,7 @@ impl Uploads {
 
     /// Abandons the upload whose job couldn't make its pack, and all later ones. Returns the number
     /// of the pack that it was to replace.
-    pub fn on_pack_failed(&mut self, context: &mut SettleContext<'_>) -> Option<u32> {
+    pub fn on_pack_failed(&mut self, context: &mut Context<'_>) -> Option<u32> {
         let failed =
             self.uploads.iter().find(|upload| matches!(upload.stage, UploadStage::Making))?;
         let Upload { name, replaces, .. } = *failed;
@@ -186,12 +181,7 @@ impl Uploads {
 
     /// Handles the bucket's answer to an upload. Returns false if that upload was already
     /// abandoned.
-    pub fn on_put(
-        &mut self,
-        context: &mut SettleContext<'_>,
-        name: ObjectName,
-        is_stored: bool,
-    ) -> bool {
+    pub fn on_put(&mut self, context: &mut Context<'_>, name: Name, is_stored: bool) -> bool {
         let Some(upload) = self.uploads.iter_mut().find(|upload| upload.name == name) else {
             return false;
         };
@@ -208,7 +198,7 @@ impl Uploads {
 
     /// Abandons this upload and all later ones, which would leave a gap without it. Their records
     /// are uploaded again under new names.
-    fn give_up_from(&mut self, context: &mut SettleContext<'_>, name: ObjectName) {
+    fn give_up_from(&mut self, context: &mut Context<'_>, name: Name) {
         self.uploads.retain(|upload| upload.name.number < name.number);
         self.token = None;
         self.not_before = context.now.time + self.backoff.lengthen();
@@ -217,7 +207,7 @@ impl Uploads {
 
     /// Appends a journal record for each stored object, and forgets the uploads whose journal
     /// records are applied.
-    pub fn record_stored(&mut self, context: &mut SettleContext<'_>) {
+    pub fn record_stored(&mut self, context: &mut Context<'_>) {
         let first_unapplied = context.group.log.stores.packs.next;
         self.uploads.retain(|upload| upload.name.number >= first_unapplied);
         while let Some(upload) =
@@ -240,7 +230,7 @@ impl Uploads {
 }
 
 /// Appends a record about the bucket to the journal. This node must lead the group.
-pub(super) fn append(context: &mut SettleContext<'_>, record: &PackRecord) {
+pub(super) fn append(context: &mut Context<'_>, record: &PackRecord) {
     let mut batch = Batch::default();
     record.encode(&mut batch.records);
     context.group.log.control.push(ControlItem::State(Decided::new(StateKind::Packs, batch)));
