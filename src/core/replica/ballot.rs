@@ -86,7 +86,8 @@ impl Ballot {
         };
         // A member without a term has lost its vote file, and may have voted in any term.
         let may_vote = self.leaderless_ticks >= LEADERLESS_TICKS && known > Term(0);
-        if !may_vote || !has_valid_numbers(&request.message) {
+        // A request that is marked as a refusal only tells where its sender's log ends.
+        if !may_vote || request.message.reject || !has_valid_numbers(&request.message) {
             return None;
         }
         let to = node_of(from)?;
