@@ -276,16 +276,10 @@ fn status(bucket: &Bucket, is_json: bool) -> anyhow::Result<()> {
         })
     };
     print_as(is_json, json, || {
-        let backups = table(
-            0,
-            &["BACKUP", "MADE"],
-            backups.iter().map(|name| [name.text.clone(), age(name)]),
-        );
-        let owners = table(
-            0,
-            &["OWNER", "LAST CLAIM", "HOLDS", "ALONE"],
-            owners.iter().map(OwnerUsage::row),
-        );
+        let rows = backups.iter().map(|name| [name.text.clone(), age(name)]);
+        let backups = table(0, &["BACKUP", "MADE"], rows);
+        let rows = owners.iter().map(OwnerUsage::row);
+        let owners = table(0, &["OWNER", "LAST CLAIM", "HOLDS", "ALONE"], rows);
         format!(
             "{backups}\n{owners}\n{bucket} has {} in {}\n",
             human_bytes(bytes),

@@ -134,11 +134,9 @@ pub fn add_acls(cluster: &mut Cluster, acls: &[Acl]) -> Result<Vec<Result<()>>> 
 
 /// Like [`add_acls`], but Hutong accepts the ACLs from a super user even while ACLs are turned off.
 pub fn store_acls(cluster: &mut Cluster, acls: &[Acl]) -> Result<Vec<Result<()>>> {
-    create_acls(
-        cluster,
-        CreateAclsRequest::default().with_unknown_tagged_field(EVEN_IF_OFF_TAG, Bytes::new()),
-        acls,
-    )
+    let request =
+        CreateAclsRequest::default().with_unknown_tagged_field(EVEN_IF_OFF_TAG, Bytes::new());
+    create_acls(cluster, request, acls)
 }
 
 fn create_acls(

@@ -115,17 +115,13 @@ impl Cluster {
         login: &Login,
     ) -> anyhow::Result<Cluster> {
         let seed = Connection::open_first_as(bootstrap, timeout, login)?;
-        let connections = BTreeMap::new();
-        let brokers = BTreeMap::new();
-        let login = login.clone();
-        let bootstrap = bootstrap.to_vec();
         Ok(Cluster {
             timeout,
-            login,
-            bootstrap,
+            login: login.clone(),
+            bootstrap: bootstrap.to_vec(),
             seed,
-            connections,
-            brokers,
+            connections: BTreeMap::new(),
+            brokers: BTreeMap::new(),
             detours: BTreeMap::new(),
             controller: None,
         })

@@ -18,8 +18,7 @@ use super::pipe::{Pipe, Piped, READER_GRACE};
 use super::printer::RecordPrinter;
 use hutong_client::cluster::Key;
 use hutong_client::group::member::Offsets;
-use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
-use hutong_client::records::Fetched;
+use hutong_client::records::{FETCH_DECOMPRESSED_BYTES_MAX, Fetched};
 use hutong_protocol::model::ids::TopicId;
 
 /// How often the main thread checks whether a write to a full pipe has ended.

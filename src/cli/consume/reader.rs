@@ -52,11 +52,10 @@ pub fn start(
     progress: Arc<ConsumeProgress>,
     events: SyncSender<Event>,
 ) -> Result<Thread> {
-    let committed_only = !args.uncommitted;
     let options = FetchOptions {
         wait: FETCH_WAIT,
         bytes: CONSOLE_FETCH_BYTES,
-        committed_only,
+        committed_only: !args.uncommitted,
         is_delayed: true,
     };
     let reader = BrokerReader { broker, options, progress, events };

@@ -10,8 +10,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use hutong_client::cluster::{Cluster, Key};
 use hutong_client::connection::check;
-use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
-use hutong_client::records::{FetchOptions, fetch, now_ms};
+use hutong_client::records::{FETCH_DECOMPRESSED_BYTES_MAX, FetchOptions, fetch, now_ms};
 use hutong_client::topic::offsets::by_leader;
 
 /// After this time no more records are fetched, so that a long list of groups is still printed

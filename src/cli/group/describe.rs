@@ -143,23 +143,17 @@ fn rows(told: &GroupView) -> Vec<PartitionRow<'_>> {
     let rows = known.into_iter().filter(is_read).map(|key| {
         let committed = told.committed.get(key).copied();
         let ends = told.ends.get(key).and_then(|ends| ends.as_ref().ok());
-        let lag = ends.map(|ends| lag(*ends, committed));
-        let first_unread = ends.map(|ends| first_unread(*ends, committed));
-        let holder = told.holders.get(key).map(String::as_str);
-        let latest = ends.map(|ends| ends.latest);
-        let held_at = told.held_at.get(key).copied();
         let (topic, partition) = key;
-        let member = owners.get(key).map(|member| member.id.as_str());
         PartitionRow {
             topic,
             partition: *partition,
             committed,
-            latest,
-            lag,
-            first_unread,
-            held_at,
-            holder,
-            member,
+            latest: ends.map(|ends| ends.latest),
+            lag: ends.map(|ends| lag(*ends, committed)),
+            first_unread: ends.map(|ends| first_unread(*ends, committed)),
+            held_at: told.held_at.get(key).copied(),
+            holder: told.holders.get(key).map(String::as_str),
+            member: owners.get(key).map(|member| member.id.as_str()),
         }
     });
     rows.collect()

@@ -89,8 +89,7 @@ pub struct KeptFrom {
 /// read, because then nobody knows.
 pub fn kept_from(state: &GroupState) -> Option<KeptFrom> {
     let partitions = state.partitions.iter().filter_map(|partition| {
-        let position = partition.oldest_position()?;
-        Some(KeptFrom { position, partition: Some(partition.key) })
+        Some(KeptFrom { position: partition.oldest_position()?, partition: Some(partition.key) })
     });
     let checkpoint = match &state.checkpoint {
         Some(facts) => facts.as_ref().ok()?.applied.end,

@@ -63,11 +63,8 @@ pub fn compare(
                 let mut unsettled = group.iter().flat_map(|group| &group.unsettled);
                 if let Some((topic, _)) = unsettled.find(|key| ends.contains_key(key)) {
                     let why = "is in an open transaction, or waits for a leader";
-                    found.add(
-                        Waits,
-                        Some(topic),
-                        format!("at the {side}, consumer group {id} {why}"),
-                    );
+                    let text = format!("at the {side}, consumer group {id} {why}");
+                    found.add(Waits, Some(topic), text);
                 }
             }
         }

@@ -155,11 +155,10 @@ fn hand_out<'a>(all: &'a [Difference], rows: &mut [TopicRow<'a>]) -> String {
 /// Runs `hutong mirror status`: compares both clusters, and prints a row for each topic.
 pub fn run(pair: &mut Pair, args: &StatusArgs) -> Result<()> {
     let scope = &args.scope;
-    let has_names = args.scope.choice.has_names();
     let asked = CompareOptions {
         scope,
         has: &|topic| scope.choice.takes(topic),
-        has_names,
+        has_names: args.scope.choice.has_names(),
         skips_lost: false,
     };
     let ClusterComparison { topics, findings, mut differences, is_refused, .. } =

@@ -62,8 +62,7 @@ impl FileArgs {
         let references = self.references.iter().map(|(name, named)| {
             let version = named.fetch(registry).with_context(|| format!("reference {name}"))?;
             let name = name.clone();
-            let subject = named.subject.clone();
-            Ok(Reference { name, subject, version: version.version })
+            Ok(Reference { name, subject: named.subject.clone(), version: version.version })
         });
         Ok(Document { format, text, references: references.collect::<Result<_>>()? })
     }

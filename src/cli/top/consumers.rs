@@ -50,8 +50,7 @@ impl ConsumerRates {
             let growth = old.get(&labels).map_or(0.0, |old| (lag - old) / seconds);
             let [group, topic, partition] = labels;
             let topic = topic.to_owned();
-            let partition = partition.to_owned();
-            let lag = PartitionLag { topic, partition, lag, growth };
+            let lag = PartitionLag { topic, partition: partition.to_owned(), lag, growth };
             partitions.entry(group).or_default().push(lag);
         }
         let of_groups = |snapshot: &'_ Snapshot, family| -> BTreeMap<String, f64> {

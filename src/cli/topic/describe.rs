@@ -11,9 +11,8 @@ use kafka_protocol::messages::metadata_response::{
 use serde_json::{Value, json};
 
 use crate::client::{ProducingClient, producers_to_json, producers_to_text};
-use crate::complain;
 use crate::output::{human_bytes, or_dash, plural, print, print_each, table};
-use crate::settings;
+use crate::{complain, settings};
 use hutong_client::clients::{Clients, Unlisted, clients};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{error_name, server_error};
@@ -80,8 +79,7 @@ pub fn run(cluster: &mut Cluster, args: &TopicDescribeArgs) -> anyhow::Result<()
     }
     let only = if let [name] = args.names.as_slice() { Some(name.as_str()) } else { None };
     let found = clients(cluster, only, None);
-    let producers = Producers::of(&found);
-    let told = TopicDetails { offsets, sizes, producers, consumers };
+    let told = TopicDetails { offsets, sizes, producers: Producers::of(&found), consumers };
     let has_defaults = args.json || args.all_settings;
     if topics.is_empty() && !args.json {
         return print("there are no topics\n");
@@ -214,11 +212,8 @@ fn to_text(
     let headings =
         ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "EARLIEST", "LATEST", "SIZE", ""];
     let rows = topic.partitions.iter().map(|partition| {
-        partition_row(
-            partition,
-            ends(topic, partition, offsets),
-            sizes.of_partition(topic, partition.partition_index),
-        )
+        let size = sizes.of_partition(topic, partition.partition_index);
+        partition_row(partition, ends(topic, partition, offsets), size)
     });
     text += &table(2, &headings, rows);
     text.extend(told.producers.of_topic(topic).map(producers_to_text));

@@ -41,9 +41,7 @@ fn text(all: &Moves) -> String {
         let [bytes, left] = [bytes, left].map(|bytes| or_dash(bytes.map(human_bytes)));
         [printable(topic), partition.to_string(), or_dash(from), or_dash(to), bytes, left, state]
     });
-    table(
-        0,
-        &["TOPIC", "PARTITION", "FROM RAFT GROUP", "TO RAFT GROUP", "SIZE", "LEFT", "STATE"],
-        rows,
-    )
+    let header =
+        ["TOPIC", "PARTITION", "FROM RAFT GROUP", "TO RAFT GROUP", "SIZE", "LEFT", "STATE"];
+    table(0, &header, rows)
 }

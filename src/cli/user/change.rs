@@ -6,8 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 
-use super::credentials;
-use super::name;
+use super::{credentials, name};
 use crate::access_settings::AccessSettings;
 use crate::acl::count_of;
 use crate::output::{plural, print};

@@ -344,15 +344,12 @@ impl Connection {
             .and_then(|()| put_length(&mut frame))
             .map_err(|cause| {
                 let at = self.at.clone();
-                let what = name::<R>();
-                let cause = cause.to_string();
-                ClientError::Unwritable { at, what, cause }
+                ClientError::Unwritable { at, what: name::<R>(), cause: cause.to_string() }
             })?;
         let deadline = Instant::now() + self.timeout;
         self.is_broken = true;
-        let answer = self
-            .stream
-            .send(&frame)
+        let sent = self.stream.send(&frame);
+        let answer = sent
             .and_then(|()| read_frame(&mut self.stream, deadline))
             .map_err(|cause| self.failed::<R>(cause))?;
         let mut body = answer;
@@ -387,10 +384,7 @@ impl Connection {
     }
 
     fn unreadable<R: Request>(&self, cause: impl fmt::Display) -> ClientError {
-        let at = self.at.clone();
-        let what = name::<R>();
-        let cause = cause.to_string();
-        ClientError::Unreadable { at, what, cause }
+        ClientError::Unreadable { at: self.at.clone(), what: name::<R>(), cause: cause.to_string() }
     }
 }
 

@@ -31,9 +31,8 @@ pub(crate) struct SaslSettings {
 impl LoginSettings {
     /// Checks that nothing is missing.
     pub(crate) fn into_login(self) -> Result<Login> {
-        let tls = self.tls.as_ref().map(ClientTls::new).transpose()?;
         Ok(Login {
-            tls,
+            tls: self.tls.as_ref().map(ClientTls::new).transpose()?,
             tls_settings: Arc::new(self.tls.unwrap_or_default()),
             credentials: self.sasl.map(SaslSettings::into_credentials).transpose()?,
             ..Login::default()

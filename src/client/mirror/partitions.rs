@@ -224,10 +224,9 @@ impl MirroredPartitions {
 
 impl Slot {
     fn new(copy_id: Option<Uuid>) -> Slot {
-        let state = SlotState::Waits(Instant::now());
         Slot {
             copy_id,
-            state,
+            state: SlotState::Waits(Instant::now()),
             failures: 0,
             last_prefix_check: LastPrefixCheck::Unknown,
             goal: None,

@@ -372,12 +372,8 @@ impl Mirror {
         let renews =
             began >= self.next_renewal && groups.source.values().any(|group| group.reads(&ends));
         if renews {
-            self.notes.tell_all(groups::copy_settings(
-                &mut self.pair,
-                &groups,
-                &ends,
-                Wins::Source,
-            ));
+            let notes = groups::copy_settings(&mut self.pair, &groups, &ends, Wins::Source);
+            self.notes.tell_all(notes);
         }
         let is_disputed = |id: &str| {
             groups

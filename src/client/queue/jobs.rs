@@ -117,10 +117,9 @@ pub fn jobs<T>(
     let mut found = FirstJobs { jobs: BTreeMap::new(), max: choice.count, has_more };
     let ranked = lists.iter().enumerate().flat_map(|(partition, (_, list))| {
         list.ranges.iter().map(move |job_range| {
-            let is_behind_delivered = choice.from.is_none() && job_range.deliveries == 0;
             (
                 Rank {
-                    is_behind_delivered,
+                    is_behind_delivered: choice.from.is_none() && job_range.deliveries == 0,
                     partition,
                     offset: job_range.offsets.start,
                     range: None,

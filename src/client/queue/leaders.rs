@@ -56,8 +56,7 @@ impl Led {
         mut take: impl FnMut(&Record<'_>) -> ControlFlow<()>,
     ) -> Result<i64> {
         let wait = Duration::ZERO;
-        let bytes = FETCH_BYTES;
-        let options = FetchOptions { wait, bytes, committed_only, is_delayed: false };
+        let options = FetchOptions { wait, bytes: FETCH_BYTES, committed_only, is_delayed: false };
         let (topic, partition) = &self.key;
         let mut next = offsets.start;
         let mut goes_on = true;

@@ -176,13 +176,10 @@ pub fn unsent<T>(
                     match cause_of(record, page.group) {
                         None => letters -= 1,
                         Some(words) if unsent.first.len() < page.count => {
-                            let key = at.key.clone();
-                            let offset = record.offset;
-                            let died = record.timestamp;
                             unsent.first.push(Letter {
-                                key,
-                                offset,
-                                died,
+                                key: at.key.clone(),
+                                offset: record.offset,
+                                died: record.timestamp,
                                 words,
                                 record: show(record),
                             });

@@ -34,17 +34,14 @@ pub struct QueueConsumer<'a> {
 impl<'a> QueueConsumer<'a> {
     /// A member with a new id.
     pub fn new(group: &'a str, topic: &'a str) -> Result<QueueConsumer<'a>> {
-        let id = URL_SAFE_NO_PAD.encode(random::<16>().map_err(Error::msg)?);
-        let assigned = (TopicId([0; 16]), Vec::new());
-        let next_beat = Instant::now();
         Ok(QueueConsumer {
             group,
-            id,
-            assigned,
+            id: URL_SAFE_NO_PAD.encode(random::<16>().map_err(Error::msg)?),
+            assigned: (TopicId([0; 16]), Vec::new()),
             topic,
             epoch: OPENING_EPOCH,
             coordinator: None,
-            next_beat,
+            next_beat: Instant::now(),
         })
     }
 

@@ -38,8 +38,7 @@ impl Http {
             Login::of(Mechanism::Plain, &user, Secret::new(parts.next().unwrap_or_default()))
         });
         let login = login.unwrap_or_default();
-        let agent = OnceLock::new();
-        Http { url: url.to_owned(), is_loopback, login, agent }
+        Http { url: url.to_owned(), is_loopback, login, agent: OnceLock::new() }
     }
 
     /// Sends the password or the tokens of this login with each request.

@@ -177,8 +177,7 @@ impl<'a> Registry<'a> {
     fn parse_until(&self, document: &Document, until: Instant) -> RegistryResult<Schema> {
         let bytes = document.text.len();
         let seen = Vec::new();
-        let fetched = Vec::new();
-        let mut walk = ReferenceWalk { registry: *self, until, bytes, seen, fetched };
+        let mut walk = ReferenceWalk { registry: *self, until, bytes, seen, fetched: Vec::new() };
         walk.fetch(&document.references)?;
         let referenced = walk.fetched.iter().map(|(name, text)| Referenced { name, text });
         Schema::parse(document.format, &document.text, &Vec::from_iter(referenced))

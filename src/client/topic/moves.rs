@@ -51,12 +51,8 @@ pub fn alter(
         .with_timeout_ms(cluster.timeout_ms())
         .with_topics(vec![asked]);
     let answer = cluster.ask_controller(&request, |answer| {
-        answer
-            .responses
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .map(|told| told.error_code)
-            .collect()
+        let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|told| told.error_code).collect()
     })?;
     check(answer.error_code, answer.error_message.as_ref())?;
     let told = answer.responses.iter().flat_map(|topic| &topic.partitions);
@@ -156,15 +152,13 @@ pub fn places_at(
         let answer = broker.send(&request.with_cursor(cursor))?;
         for told in &answer.topics {
             let name = told.name.as_ref().context("the answer names no topic")?;
-            let topic_id = TopicId(*told.topic_id.as_bytes());
             let known = told.partitions.iter().filter_map(|partition| {
-                let replicas = partition.replica_nodes.iter().map(|broker| broker.0).collect();
                 let is_reassigned =
                     factor_while_reassigned(&partition.unknown_tagged_fields).is_some();
                 let place = PartitionPlace {
-                    topic_id,
+                    topic_id: TopicId(*told.topic_id.as_bytes()),
                     group: group_of(partition)?,
-                    replicas,
+                    replicas: partition.replica_nodes.iter().map(|broker| broker.0).collect(),
                     is_reassigned,
                 };
                 Some(((name.to_string(), partition.partition_index), place))

@@ -265,10 +265,9 @@ impl Footer {
         if (reader.u32()?, reader.u32()?) != (group.0, file.0) {
             return Err(DecodeError::Inconsistent("it belongs to another file".into()));
         }
-        let has_dead_extents = has_dead_extents != 0;
         Ok(Footer {
             class,
-            has_dead_extents,
+            has_dead_extents: has_dead_extents != 0,
             directory_crc: reader.u32()?,
             directory_bytes: reader.u64()?,
             cluster_tag: ClusterTag(reader.u32()?),

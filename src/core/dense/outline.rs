@@ -41,9 +41,7 @@ impl Run {
             let timestamp = if undated { entry.header.appended_at.0 } else { run.max_timestamp };
             let offsets = run.base_offset..Offset(run.last_offset.0 + 1);
             let mark = if run.has_gaps() { mark_with_gaps(batches) } else { mark(batches) };
-            let key = run.partition;
-            let bytes = run.bytes;
-            (Run { key, at, bytes, mark, offsets, timestamp }, batches)
+            (Run { key: run.partition, at, bytes: run.bytes, mark, offsets, timestamp }, batches)
         })
     }
 }

@@ -79,14 +79,12 @@ pub struct GroupFiles {
 impl GroupFiles {
     /// The files of a group that doesn't exist yet.
     pub fn new(group: RaftGroupId) -> GroupFiles {
-        let segments = Vec::new();
-        let vote = Vec::new();
         GroupFiles {
             group,
-            segments,
+            segments: Vec::new(),
             parts: BTreeMap::new(),
             dense: Vec::new(),
-            vote,
+            vote: Vec::new(),
             vote_copy: Vec::new(),
             checkpoint: None,
             wants_snapshot: false,

@@ -6,14 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::broker_config;
 use super::broker_facts::is_fact;
 use super::group_config::GROUP_SETTINGS;
-use super::other_names;
 use super::setting::{ConfigChange, ConfigError, Rule, SETTING_NAME_BYTES_MAX, Tables, find};
 use super::topic_config::{ForAllTopics, TopicConfig};
 use super::topic_settings::{self, MAX_LAG_MS, MIN_LAG_MS};
-use super::without_effect;
+use super::{broker_config, other_names, without_effect};
 
 /// The changes that a client has asked for, after the translation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

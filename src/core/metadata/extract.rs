@@ -43,9 +43,8 @@ impl Catalog {
             if topic.config.is_mirror {
                 changes.push((MIRROR_SOURCE.to_owned(), ConfigChange::Delete));
             }
-            let id = topic.id;
             self.insert(Topic { name: Rc::from(name), ..topic });
-            self.apply(&Command::AlterTopicConfig { id, changes, replace_all: false })?;
+            self.apply(&Command::AlterTopicConfig { id: topic.id, changes, replace_all: false })?;
         }
         Ok(())
     }

@@ -12,11 +12,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::Applied;
 use super::catalog::{Catalog, Topic};
 use super::command::{Command, NewLetterTopic};
 use super::error::CatalogError;
-use super::name;
 use super::setting::{
     ConfigChange, ConfigError, ConfigKind, DescribedConfig, LONG_VALUE_BYTES_MAX, Rule, Setting,
     list_items, text,
@@ -26,6 +24,7 @@ use super::topic_settings::{
     CLEANUP_POLICY, DELETE, MAX_LAG_MS, MAX_MESSAGE_BYTES, MIN_LAG_MS, RETENTION_BYTES,
     RETENTION_MS, TAKES_LETTERS,
 };
+use super::{Applied, name};
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::letters::{

@@ -246,12 +246,8 @@ impl Catalog {
                 added = Some(copy);
             }
         }
-        match self
-            .moves
-            .copies
-            .get(&placement.key)
-            .and_then(|copy| self.moves.unfinished.get_mut(copy))
-        {
+        let copy = self.moves.copies.get(&placement.key);
+        match copy.and_then(|copy| self.moves.unfinished.get_mut(copy)) {
             Some(moving) => moving.pins = pins,
             None => self.pin(placement.first_key, pins),
         }

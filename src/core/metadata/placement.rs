@@ -31,8 +31,7 @@ impl PartitionPlacement {
     /// The placement of a new partition.
     pub(super) fn new(key: PartitionKey, group: RaftGroupId, epoch_base: i32) -> Self {
         let first_key = FirstKey(key.0);
-        let arrived = LogIndex(0);
-        PartitionPlacement { key, group, epoch_base, first_key, arrived }
+        PartitionPlacement { key, group, epoch_base, first_key, arrived: LogIndex(0) }
     }
 
     /// Whether the partition has ever moved to another group.

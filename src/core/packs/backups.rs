@@ -82,6 +82,7 @@ impl Ranking<'_> {
 }
 
 /// Collects backups whose claims the caller has read, in order to rank them.
+#[derive(Default)]
 pub(super) struct Ranker<'a> {
     /// The claims of all owners.
     all: &'a [ClaimName],
@@ -109,14 +110,7 @@ struct Candidate<'a> {
 
 impl<'a> Ranker<'a> {
     pub fn new(all: &'a [ClaimName]) -> Ranker<'a> {
-        Ranker {
-            all,
-            lineages: BTreeMap::new(),
-            readable: Vec::new(),
-            unreadable: Vec::new(),
-            gone: Vec::new(),
-            generations: BTreeMap::new(),
-        }
+        Ranker { all, ..Ranker::default() }
     }
 
     /// Adds a backup with the result of reading its claim.

@@ -324,11 +324,8 @@ impl Live {
                 add(recount.subject, recount.offsets, None);
             }
             if needs_tallies && level.uncounted() < env.end && !level.is_held(env) {
-                add(
-                    Subject::Uncounted,
-                    level.uncounted()..env.end,
-                    Some(env.bounds.delayed_range_bytes),
-                );
+                let offsets = level.uncounted()..env.end;
+                add(Subject::Uncounted, offsets, Some(env.bounds.delayed_range_bytes));
             }
         }
         all

@@ -111,8 +111,7 @@ impl Live {
 fn batch_of(letters: &[Letter], now_ms: i64, codec: u8) -> Option<Vec<u8>> {
     let records = letters.iter().map(|Letter { key, value, headers, .. }| {
         let key = key.as_deref();
-        let value = value.as_deref();
-        (NewRecord { key, value, timestamp_delta_ms: 0 }, &headers[..])
+        (NewRecord { key, value: value.as_deref(), timestamp_delta_ms: 0 }, &headers[..])
     });
     build_full_batch(records, now_ms, BatchProducer::NONE, codec).ok()
 }

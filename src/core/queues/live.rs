@@ -180,7 +180,7 @@ pub struct Oldest {
 }
 
 /// The leader's working state of one queue.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Live {
     pub(super) number: u64,
     pub(super) levels: Vec<PriorityLevel>,
@@ -228,17 +228,9 @@ impl Live {
                 .collect(),
             stored_next: stored.levels.iter().map(|level| level.next).collect(),
             dead_before: stored.dead,
-            stored_dead: 0,
-            locks: Ranges::default(),
             next_expiry: Time::NEVER,
-            log_start: 0,
-            begun_in: 0,
-            counts: Counts::default(),
-            lost_in_log: 0,
-            oldest: None,
-            screened_until: 0,
             has_met_due_times: stored.levels.iter().any(|level| !level.delayed_ranges.is_empty()),
-            expired_until: 0,
+            ..Live::default()
         }
     }
 

@@ -61,9 +61,8 @@ impl QueueMessage {
     /// The bytes are cut short, too long, or of an unknown kind.
     pub fn decode(bytes: &[u8]) -> Result<QueueMessage, DecodeError> {
         let asked = |reader: &mut Reader<'_>| {
-            let id = QueueId::decode(reader)?;
             Ok(AskedQueue {
-                id,
+                id: QueueId::decode(reader)?,
                 altered: reader.option(|reader| Ok((reader.u64()?, reader.i64()?)))?,
             })
         };

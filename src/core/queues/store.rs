@@ -102,8 +102,7 @@ impl Queue {
     /// Appends the journal records that would rebuild this queue's state.
     pub(super) fn encode(&self, id: QueueId, out: &mut Vec<u8>) {
         let number = self.number;
-        let levels = self.levels.len() as u8;
-        QueueRecord::Begin { id, number, levels, offset: 0 }.encode(out);
+        QueueRecord::Begin { id, number, levels: self.levels.len() as u8, offset: 0 }.encode(out);
         let mut edits = self.edits();
         edits.extend((self.dead > 0).then_some((0, Edit::Dead(self.dead))));
         QueueRecord::Change(id, edits).encode(out);

@@ -112,8 +112,7 @@ impl Replica {
         }
         self.doubted = TermAndIndex { term, index: std::mem::take(&mut heartbeat.commit) };
         let msg_type = MessageType::MsgRequestPreVote;
-        let to = heartbeat.from;
-        self.outbox.push_back(Message { msg_type, to, term, ..Message::default() });
+        self.outbox.push_back(Message { msg_type, to: heartbeat.from, term, ..Message::default() });
     }
 
     /// Reports lost entries if this member has acknowledged the entry that a message names, and has

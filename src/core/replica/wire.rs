@@ -185,13 +185,12 @@ fn members(reader: &mut RaftFields<'_>) -> Result<ConfState, WireError> {
         }
     }
     let [voters, learners, voters_outgoing, learners_next] = lists;
-    let auto_leave = reader.u8()? != 0;
     Ok(ConfState {
         voters,
         learners,
         voters_outgoing,
         learners_next,
-        auto_leave,
+        auto_leave: reader.u8()? != 0,
         ..ConfState::default()
     })
 }

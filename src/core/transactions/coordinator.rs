@@ -253,11 +253,10 @@ impl TransactionLeader {
         let then = groups.map(|groups| {
             let LiveId { id, state, .. } = &self.ids[id];
             let number = state.number - u64::from(state.phase == Phase::Ongoing);
-            let producer = state.producer;
             let until = now.time.after_ms(TRANSACTION_WAIT_MS);
             TransactionFollowUp::Step(TransactionStep::Await(
                 id.clone(),
-                Waiter { caller, producer, groups, number, until },
+                Waiter { caller, producer: state.producer, groups, number, until },
             ))
         });
         self.outbox.then(

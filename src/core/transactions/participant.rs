@@ -161,10 +161,8 @@ impl Participant {
     }
 
     fn hear(&mut self, coordinator: RaftGroupId, term: Term) -> &mut CoordinatorTerm {
-        let known = self
-            .coordinators
-            .entry(coordinator)
-            .or_insert(CoordinatorTerm { term, is_proven: false });
+        let unproven = CoordinatorTerm { term, is_proven: false };
+        let known = self.coordinators.entry(coordinator).or_insert(unproven);
         known.term = known.term.max(term);
         known
     }

@@ -62,7 +62,6 @@ impl AuditLog {
         let shared = Arc::<AuditSignals>::default();
         let clock = Clock::start();
         let log = AuditLog { jobs: sender, shared: shared.clone() };
-        let warnings = WarningLimiter::new(clock);
         Ok((
             log,
             AuditWriter {
@@ -72,7 +71,7 @@ impl AuditLog {
                 file,
                 node,
                 clock,
-                warnings,
+                warnings: WarningLimiter::new(clock),
                 told_lost: 0,
                 is_torn: false,
             },

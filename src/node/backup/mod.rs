@@ -453,13 +453,9 @@ impl Backup {
         if self.is_alone {
             lost_folders::check_none_emptied(&self.from, &alone)?;
         }
-        whole::check_all(
-            path,
-            copies.iter().map(|copy| &copy.dense).zip(files),
-            &alone,
-            node.segment_bytes,
-        )
-        .map_err(|why| anyhow!("{} can't be copied: {why}", self.from.display()))?;
+        let dense = copies.iter().map(|copy| &copy.dense).zip(files);
+        whole::check_all(path, dense, &alone, node.segment_bytes)
+            .map_err(|why| anyhow!("{} can't be copied: {why}", self.from.display()))?;
         for group in &alone.groups {
             let dir = self.target.group(group.group)?;
             self.target.write(&dir, "vote", &group.vote)?;

@@ -144,11 +144,8 @@ impl<'a> Uploader<'a> {
                 PIECE_BYTES,
                 std::thread::sleep,
                 |range| {
-                    let read = OpenFile::read_at(
-                        &file,
-                        &mut piece.bytes_mut()[..range.len()],
-                        at + range.start as u64,
-                    )?;
+                    let into = &mut piece.bytes_mut()[..range.len()];
+                    let read = OpenFile::read_at(&file, into, at + range.start as u64)?;
                     bytes.extend_from_slice(&piece.bytes()[..read]);
                     Ok(())
                 },

@@ -85,7 +85,7 @@ impl CacheShare {
 }
 
 /// The arenas of all shards.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct CacheShares {
     bounds: CacheBounds,
     shares: Vec<CacheShare>,
@@ -103,9 +103,7 @@ impl CacheShares {
         CacheShares {
             bounds,
             shares: vec![CacheShare::default(); shards],
-            spare_arenas: 0,
-            calm_checks: 0,
-            covered_shortage: 0,
+            ..CacheShares::default()
         }
     }
 

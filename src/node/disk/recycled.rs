@@ -62,11 +62,8 @@ impl Erasing {
     pub(crate) fn erase(&self, data_dir: &Path, group: RaftGroupId) {
         if self.groups().contains(&group) {
             let names = names_in(&group_dir(data_dir, group)).unwrap_or_default();
-            disk_room::remove_listed(
-                data_dir,
-                &GroupFileNames { group, names },
-                disk_room::is_unused,
-            );
+            let listed = GroupFileNames { group, names };
+            disk_room::remove_listed(data_dir, &listed, disk_room::is_unused);
         }
     }
 }

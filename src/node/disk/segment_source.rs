@@ -31,6 +31,7 @@ const PIECES_MAX: usize = 8;
 const SECOND_CHANCE: Duration = Duration::from_secs(1);
 
 /// Reads the files of one data directory.
+#[derive(Default)]
 pub struct DirSource {
     data_dir: PathBuf,
     open: Option<OpenFile>,
@@ -53,13 +54,7 @@ struct OpenFile {
 impl DirSource {
     /// Reads the files of this data directory.
     pub fn new(data_dir: &Path) -> DirSource {
-        DirSource {
-            data_dir: data_dir.to_path_buf(),
-            open: None,
-            buffers: Vec::new(),
-            is_small: false,
-            has_bad_sectors: false,
-        }
+        DirSource { data_dir: data_dir.to_path_buf(), ..DirSource::default() }
     }
 
     fn is_open(&self, path: &Path) -> bool {

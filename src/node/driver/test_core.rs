@@ -180,11 +180,10 @@ impl EchoCore {
             let at = self.at;
             self.at += buffer.bytes().len() as u64;
             self.in_flight.push_back(PendingWrite { id: write, is_done: false, echoes });
-            let segment = self.segment;
             self.outputs.push_back(Output::WriteJournal {
                 group: GROUP,
                 write,
-                segment,
+                segment: self.segment,
                 at,
                 buffer,
             });

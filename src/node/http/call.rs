@@ -48,8 +48,7 @@ impl HttpClient {
     pub fn new(route: ConnectionEnds, timeout: Duration, room: Rc<Cell<usize>>) -> HttpClient {
         let connected = Instant::now();
         let deadline = Cell::new(connected + timeout);
-        let is_at_work = Cell::new(false);
-        HttpClient { route, connected, timeout, deadline, is_at_work, room }
+        HttpClient { route, connected, timeout, deadline, is_at_work: Cell::new(false), room }
     }
 
     /// Begins the next step of a request.

@@ -46,7 +46,7 @@ impl Transport {
     ) -> Poll<io::Result<usize>> {
         match &mut self.tls {
             None => self.stream.poll_read(context, into),
-            Some(tls) => polled(tls.read(&mut self.stream, context, into)),
+            Some(tls) => as_poll(tls.read(&mut self.stream, context, into)),
         }
     }
 
@@ -61,7 +61,7 @@ impl Transport {
         match &mut self.tls {
             None => self.stream.poll_write(context, pieces),
             Some(tls) => {
-                polled(tls.write(SocketWriter { stream: &mut self.stream, context }, pieces))
+                as_poll(tls.write(SocketWriter { stream: &mut self.stream, context }, pieces))
             }
         }
     }
@@ -88,7 +88,7 @@ impl Tls {
                 context.waker().wake_by_ref();
                 return Err(ErrorKind::WouldBlock.into());
             }
-            unpolled(stream.poll_read(context, wire)).inspect(|received| *in_a_row += received)
+            as_result(stream.poll_read(context, wire)).inspect(|received| *in_a_row += received)
         });
         if read.is_err() {
             *in_a_row = 0;
@@ -118,7 +118,7 @@ impl Write for SocketWriter<'_, '_> {
     }
 
     fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        unpolled(self.stream.poll_write(self.context, pieces))
+        as_result(self.stream.poll_write(self.context, pieces))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -126,14 +126,14 @@ impl Write for SocketWriter<'_, '_> {
     }
 }
 
-fn polled(result: io::Result<usize>) -> Poll<io::Result<usize>> {
+pub(crate) fn as_poll<T>(result: io::Result<T>) -> Poll<io::Result<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
         result => Poll::Ready(result),
     }
 }
 
-fn unpolled(poll: Poll<io::Result<usize>>) -> io::Result<usize> {
+pub(crate) fn as_result<T>(poll: Poll<io::Result<T>>) -> io::Result<T> {
     match poll {
         Poll::Ready(result) => result,
         Poll::Pending => Err(ErrorKind::WouldBlock.into()),

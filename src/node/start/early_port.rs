@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use hutong_core::shard::peers::wire::Request;
@@ -131,9 +131,7 @@ fn answer_all(socket: TcpStream, id: ListenerId, shared: &EarlyPortState) -> Res
         let frame = Frames::new(&received, SMALL_FRAME_BYTES_MAX).cut()?;
         let frame = frame.filter(|frame| frame.kind == FrameKind::Request).context("no request")?;
         let payload = conversation.answer(Request::decode(frame.payload)?)?;
-        if shared.is_over.load(Ordering::Relaxed) {
-            bail!("the start goes on");
-        }
+        ensure!(!shared.is_over.load(Ordering::Relaxed), "the start goes on");
         let mut answer = Vec::new();
         duplex::put(&mut answer, FrameKind::Answer, frame.serial, &payload);
         stream.write_all(&answer)?;
@@ -145,9 +143,7 @@ fn read_frame(stream: &mut impl Read) -> Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let bytes = u32::from_be_bytes(length) as usize;
-    if bytes > SMALL_FRAME_BYTES_MAX {
-        bail!("{bytes} bytes are no question");
-    }
+    ensure!(bytes <= SMALL_FRAME_BYTES_MAX, "{bytes} bytes are no question");
     let mut received = length.to_vec();
     received.resize(length.len() + bytes, 0);
     stream.read_exact(&mut received[length.len()..])?;

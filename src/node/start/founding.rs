@@ -221,9 +221,7 @@ fn wait_for_id(
             }
             JoiningId::NotYet(_) => {}
         }
-        if !keep_waiting() {
-            bail!("stopped before it has joined the cluster");
-        }
+        ensure!(keep_waiting(), "stopped before it has joined the cluster");
         std::thread::sleep(PAUSE);
         let both = existing.into_iter().chain(newest(ask_others(&config, dialer)));
         existing = both.max_by_key(|cluster| cluster.layout.epoch);

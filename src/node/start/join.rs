@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Error, Result, bail};
+use anyhow::{Error, Result, bail, ensure};
 
 use crate::config::Config;
 use crate::net::node_connection::NodeConnection;
@@ -55,8 +55,6 @@ pub(crate) fn ask_to_join(
             said = now;
         }
         std::thread::sleep(PAUSE);
-        if is_stopped() {
-            bail!("stopped before it has joined the cluster");
-        }
+        ensure!(!is_stopped(), "stopped before it has joined the cluster");
     }
 }

@@ -377,12 +377,8 @@ pub fn api_versions_response(version: i16, error: i16, level: Option<u16>) -> Ap
     if offered && version >= FEATURES_FROM {
         add_feature(&mut response, GROUP_VERSION, 0..=1, 1);
         if let Some(level) = level {
-            add_feature(
-                &mut response,
-                LEVEL_FEATURE,
-                1..=FeatureLevel::NEWEST.0 as i16,
-                level as i16,
-            );
+            let known_levels = 1..=FeatureLevel::NEWEST.0 as i16;
+            add_feature(&mut response, LEVEL_FEATURE, known_levels, level as i16);
             add_feature(&mut response, SHARE_VERSION, 0..=2, 2);
         }
         // The features' epoch must rise whenever they change. The features listed so far only

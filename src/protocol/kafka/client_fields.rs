@@ -84,9 +84,8 @@ impl WantedClients {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<WantedClients, DecodeError> {
-        let from = reader.u64()?;
         Ok(WantedClients {
-            from,
+            from: reader.u64()?,
             topic: reader.option(read_text)?,
             user: reader.option(read_text)?,
         })

@@ -57,12 +57,11 @@ impl RequestHeader {
         if api::is_flexible(api_key, api_version) && api::is_offered(api_key, api_version) {
             reader.skip_tagged_fields()?;
         }
-        let body_at = reader.at();
         Ok(RequestHeader {
             api_key,
             api_version,
             correlation_id,
-            body_at,
+            body_at: reader.at(),
             client_id_at,
             client_id_bytes,
         })

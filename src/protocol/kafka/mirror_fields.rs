@@ -152,9 +152,8 @@ impl WantedQueues {
     /// Reads what `encode` wrote.
     pub fn decode(bytes: &[u8]) -> Result<WantedQueues, DecodeError> {
         let reader = &mut Reader::new(bytes);
-        let group = reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned();
         Ok(WantedQueues {
-            group,
+            group: reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned(),
             partitions: read_list(reader, QUEUES_PER_REQUEST, read_partition)?,
         })
     }

@@ -170,8 +170,7 @@ impl Parser {
     fn reserve(&mut self, name: FullName) -> &mut KnownName {
         self.names.entry(name).or_insert_with_key(|name| {
             let name = name.clone();
-            let aliases = IndexSet::new();
-            let named = Named { name, doc: None, aliases, is_referenced: false };
+            let named = Named { name, doc: None, aliases: IndexSet::new(), is_referenced: false };
             self.types.push(Type { named: Some(named.into()), ..Type::plain(Kind::Null) });
             KnownName { id: self.types.len() - 1, is_defined: false, is_complete: false }
         })

@@ -7,15 +7,14 @@ use std::ptr;
 use jsonschema::Draft;
 use serde_json::Value;
 
-use super::chains;
 use super::graph::{Graph, Id, Node};
 use super::keywords::{Keywords, names};
 use super::kinds::Kinds;
 use super::limits::{PATTERN_STATES_MAX, SCOPES_MAX, VALUES_MAX, WEIGHT_MAX};
 use super::pattern::Pattern;
 use super::resolve::{Resolver, Spot, split};
-use super::value;
 use super::words::quoted;
+use super::{chains, value};
 use crate::limits::SCHEMA_PARTS_MAX;
 use crate::terms::{Invalid, Referenced};
 

@@ -25,6 +25,7 @@ pub struct Types {
     by_name: HashMap<String, usize>,
 }
 
+#[derive(Default)]
 pub struct MessageType {
     /// The full name.
     pub name: String,
@@ -129,11 +130,8 @@ impl Types {
                 name: name.clone(),
                 fields: Vec::with_capacity(message.fields.len()),
                 oneofs: message.oneofs.iter().map(|oneof| oneof.name.clone()).collect(),
-                nested: Vec::new(),
-                nested_without_entries: Vec::new(),
-                required_count: 0,
                 is_map_entry: MAP_ENTRY.read(&message.options) == Some(true),
-                by_name: HashMap::new(),
+                ..MessageType::default()
             });
             let nested = self.add_messages(&name, &message.messages, file, scopes);
             let others = nested.iter().copied().filter(|at| !self.messages[*at].is_map_entry);

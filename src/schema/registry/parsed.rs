@@ -3,11 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError};
 
-use super::Registry;
 use super::content::{Content, Stored};
 use super::limits::REGISTRY_CACHE_BYTES_MAX;
 use super::state::State;
-use super::subject;
+use super::{Registry, subject};
 use crate::limits::SCHEMA_REFERENCES_MAX;
 use crate::schema::Schema;
 use crate::terms::{Invalid, Referenced};

@@ -8,7 +8,6 @@ use std::time::Instant;
 
 use md5::{Digest as _, Md5};
 
-use super::Registry;
 use super::changes::{Lineage, RegistryChange};
 use super::content::{Content, Document, Guid, Metadata, Stored};
 use super::equal::{Digest, are_alike, digest_of};
@@ -21,7 +20,7 @@ use super::records::RecordToAppend;
 use super::refusal::{Code, Refusal};
 use super::settings::{Config, Level, Mode, name_of};
 use super::state::{State, Version};
-use super::subject;
+use super::{Registry, subject};
 use crate::limits::{SCHEMA_BYTES_MAX, SCHEMA_REFERENCES_MAX};
 use crate::schema::Schema;
 use crate::terms::{Difference, Invalid};

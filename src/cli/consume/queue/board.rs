@@ -73,6 +73,7 @@ struct PendingJob {
     records: Acquired,
     lease: Lease,
 }
+#[derive(Default)]
 pub struct BoardState {
     /// The id of the worker's topic. `None` until the group has assigned the topic.
     pub topic: Option<TopicId>,
@@ -202,24 +203,10 @@ pub struct RunnableJob {
 impl Board {
     pub fn new(args: &ConsumeArgs) -> Board {
         let state = BoardState {
-            topic: None,
-            deleted_topic: None,
-            former_topics: Vec::new(),
-            brokers: BTreeMap::new(),
-            jobs: BTreeMap::new(),
-            pending: VecDeque::new(),
-            idle_runners: 0,
-            last_job: 0,
             records_left: args.count.unwrap_or(u64::MAX),
-            lacks_leader: false,
             breaker: Breaker::new(args.jobs),
-            policy: Policy::default(),
             outage_timeout: args.outage_timeout.or(args.until_end.then_some(OUTAGE_UNTIL_END)),
-            retriable_error: None,
-            refusal: None,
-            failure: None,
-            is_stopping: false,
-            is_over: false,
+            ..BoardState::default()
         };
         Board { state: Mutex::new(state), changed: Condvar::new(), has_job: Condvar::new() }
     }

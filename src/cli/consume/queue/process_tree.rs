@@ -6,9 +6,8 @@
 //! descends from a process that belongs to the command.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::time::{ClockId, clock_gettime};

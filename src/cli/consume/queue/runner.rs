@@ -18,8 +18,7 @@ use super::task::{Ending, JobOutcome, Task};
 use crate::complain;
 use crate::consume::ConsumeArgs;
 use crate::consume::printer::RecordPrinter;
-use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
-use hutong_client::records::Record;
+use hutong_client::records::{FETCH_DECOMPRESSED_BYTES_MAX, Record};
 use hutong_protocol::kafka::share::Verdict;
 
 /// How often a waiting job asks the circuit breaker whether it may run.

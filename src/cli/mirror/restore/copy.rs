@@ -146,8 +146,7 @@ fn settled(
     for (key, found) in offsets(source, &topics) {
         let found = found.map_err(anyhow::Error::msg).context("can't read the backup")?;
         let source_start = found.earliest;
-        let source_end = found.latest;
-        ends.insert(key, Ends { source_start, start: 0, end: 0, source_end });
+        ends.insert(key, Ends { source_start, start: 0, end: 0, source_end: found.latest });
     }
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len().max(1)).sum();
     ensure!(ends.len() == partitions, "the backup's partitions aren't ready yet");

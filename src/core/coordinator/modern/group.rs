@@ -241,11 +241,8 @@ impl ConsumerGroup {
         let partitions = partitions.map(|partitions| *partitions as usize).sum();
         self.pace.assigned(self.state.members().len(), partitions, env.now);
         let targets = assignor.assign(&AssignmentInput { subscriptions, members });
-        let changed: Vec<_> = self
-            .state
-            .members()
-            .keys()
-            .zip(targets)
+        let planned = self.state.members().keys().zip(targets);
+        let changed: Vec<_> = planned
             .filter(|(id, target)| self.state.target(id) != target)
             .map(|(id, partitions)| ModernRecord::Target { id: id.clone(), partitions })
             .collect();

@@ -74,6 +74,5 @@ fn step(
     };
     let (epoch, previous_epoch) = current.at_epoch(goal.epoch);
     let assigned = kept.plus(&free);
-    let pending = PartitionSet::EMPTY;
-    Current { epoch, previous_epoch, state, assigned, pending }
+    Current { epoch, previous_epoch, state, assigned, pending: PartitionSet::EMPTY }
 }

@@ -10,8 +10,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::NewFile;
-use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
+use super::{Done, JobFiles, NewFile, Progress, Stop};
 use crate::dense::repair::DamagedBlock;
 use crate::dense::{Block, Cleaned, Storage};
 use hutong_protocol::model::ids::PartitionKey;
@@ -182,11 +181,8 @@ impl StoreRanges {
 
     fn fill_from(&mut self, at: usize, damaged_block: Option<DamagedBlock>) {
         let empty @ BatchRange { key, .. } = self.batch_ranges.remove(at);
-        let others = self
-            .batch_ranges
-            .iter()
-            .chain(&self.salvaged_batches)
-            .filter(|batch_range| batch_range.key == key);
+        let all = self.batch_ranges.iter().chain(&self.salvaged_batches);
+        let others = all.filter(|batch_range| batch_range.key == key);
         let others = others.map(|batch_range| &batch_range.batches[..]);
         let saved =
             damaged_block.map(|damaged_block| damaged_block.save(empty.offsets.clone(), others));

@@ -141,11 +141,9 @@ impl Keep {
             }
             job_files.files.push(directory);
         }
-        let reached = Position(until.0 + SEGMENT_HEADER_BYTES);
-        let settlers = std::mem::take(&mut self.settlers);
         Ok(Progress::Done(Done::Settled(SettleProgress {
-            reached,
-            settlers,
+            reached: Position(until.0 + SEGMENT_HEADER_BYTES),
+            settlers: std::mem::take(&mut self.settlers),
             ..SettleProgress::default()
         })))
     }

@@ -9,11 +9,10 @@
 
 use std::collections::BTreeSet;
 
-use super::NewFile;
+use super::{Done, JobFiles, NewFile, Progress, Stop};
 use crate::dense::block::bytes_of;
 use crate::dense::jobs::key_map::KeyMap;
 use crate::dense::jobs::outcomes::Outcomes;
-use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::{Block, Cleaned, Storage};
 use hutong_protocol::kafka::compact::{self, Keyed};
 use hutong_protocol::kafka::record_batch;
@@ -246,11 +245,8 @@ impl Rewrite {
         for (nth, source) in self.sources.iter().enumerate().take(until).skip(self.first_source) {
             let Some(mut cleaned) = source.cleaned.clone() else { continue };
             if let Some(round) = source.round {
-                cleaned.add_round(
-                    round.until,
-                    now.max(round.not_before),
-                    round.delete_retention_ms,
-                );
+                let cleaned_at = now.max(round.not_before);
+                cleaned.add_round(round.until, cleaned_at, round.delete_retention_ms);
                 is_round = true;
             }
             if nth == self.source {

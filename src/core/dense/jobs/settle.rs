@@ -8,10 +8,9 @@ use std::ops::Range;
 
 use rustc_hash::FxHashSet;
 
-use super::NewFile;
+use super::{Done, JobFiles, NewFile, Progress, Stop};
 use crate::dense::jobs::settler::Settler;
 use crate::dense::jobs::walk::{EntryCursor, JournalWalk, Met, Visited};
-use crate::dense::jobs::{Done, JobFiles, Progress, Stop};
 use crate::dense::outline::Run;
 use crate::dense::{Class, Storage};
 use hutong_protocol::limits::{DAMAGED_PLACES_MAX, ENTRY_ALIGN_BYTES};
@@ -285,10 +284,9 @@ impl Settle {
             if settler.passes(entry.header.position, &run) {
                 let start = self.data.len() as u32;
                 self.data.extend_from_slice(batches);
-                let class = settler.class;
                 let data = start..self.data.len() as u32;
                 let Run { key, offsets, timestamp, .. } = run;
-                self.runs.push(Gathered { class, key, offsets, data, timestamp });
+                self.runs.push(Gathered { class: settler.class, key, offsets, data, timestamp });
             }
         }
     }

@@ -1,9 +1,8 @@
 //! The section of the encoded catalog that has the trash. `snapshot` shows its format.
 
 use super::{Comeback, Trashed};
-use crate::metadata::Catalog;
-use crate::metadata::legacy;
 use crate::metadata::snapshot::{put_topic, read_topic};
+use crate::metadata::{Catalog, legacy};
 use hutong_protocol::limits::{PARTITIONS_MAX, TRASH_PARTITIONS_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_list, read_list};
 use hutong_protocol::model::time::Wallclock;

@@ -38,8 +38,7 @@ impl ApiWork<'_> {
             ControlItem::LogStart { request: Some(request), .. } => {
                 let connections = &mut self.clients.connections;
                 let id = request.request;
-                let part = request.part;
-                self.apis.admin_requests.log_start_lost(id, part, connections);
+                self.apis.admin_requests.log_start_lost(id, request.part, connections);
             }
             ControlItem::LogStart { .. } => {}
             // The clients that wait for lost records about consumer groups, transactions or queues

@@ -114,7 +114,7 @@ impl Apis {
             producer_ids: ProducerIds::new(config.seed),
             consumer_groups: ConsumerGroups::default(),
             transactions: Transactions::default(),
-            shares: Shares::new(),
+            shares: Shares::default(),
             moves: Moves::default(),
             schemas: SchemaRequests::default(),
             backups: Backups::default(),

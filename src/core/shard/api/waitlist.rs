@@ -35,8 +35,7 @@ pub(crate) struct Waitlist<Reply> {
 impl<Reply> Default for Waitlist<Reply> {
     fn default() -> Self {
         let requests = BTreeMap::new();
-        let deposed = Vec::new();
-        Waitlist { requests, next_caller: 0, next_check: Time::NEVER, deposed }
+        Waitlist { requests, next_caller: 0, next_check: Time::NEVER, deposed: Vec::new() }
     }
 }
 

@@ -93,13 +93,8 @@ impl Clients {
 
 impl Admission<'_> {
     fn login(&mut self, now: Now) -> Login<'_> {
-        self.clients.login(
-            now,
-            self.config,
-            &self.cluster.control.catalog,
-            self.metrics,
-            self.outputs,
-        )
+        let catalog = &self.cluster.control.catalog;
+        self.clients.login(now, self.config, catalog, self.metrics, self.outputs)
     }
 
     /// Takes a new connection of a client or of another node.
@@ -193,12 +188,8 @@ impl Admission<'_> {
             let key = QuotaKey::ProducedBytes;
             let is_produce = header.api_key == PRODUCE_KEY;
             if is_produce && self.clients.quotas.spend(connection, key, frame.len(), now.time) {
-                self.clients.quotas.throttle(
-                    connection,
-                    key,
-                    now.time,
-                    &mut self.clients.connections,
-                );
+                let connections = &mut self.clients.connections;
+                self.clients.quotas.throttle(connection, key, now.time, connections);
             }
         }
         true
@@ -272,9 +263,8 @@ impl Admission<'_> {
 
     /// A warning for the operator, if the catalog's users and ACLs don't fit the node's options.
     fn access_warning(&self) -> Option<&'static str> {
-        let catalog = &self.cluster.control.catalog;
         let config = &self.config.access;
-        let access = catalog.access();
+        let access = self.cluster.control.catalog.access();
         let needs_certificates =
             has_acls_and_other_nodes(self.config, &self.cluster.control) == Some(true);
         let has_users = !access.users.is_empty() || !config.super_users.is_empty();

@@ -208,11 +208,8 @@ impl ClusterWork<'_> {
     /// if the leader has been silent, and reports a full disk.
     pub(crate) fn nudge_leaders(&mut self, now: Time) {
         for group in self.groups.iter_mut().filter(|group| group.is_installing()) {
-            let serving = self
-                .cluster
-                .view
-                .leading(group.log.id)
-                .map(|leader| HeardLeader { term: leader.term, node: leader.node });
+            let leader = self.cluster.view.leading(group.log.id);
+            let serving = leader.map(|leader| HeardLeader { term: leader.term, node: leader.node });
             let latest =
                 serving.max(group.install.as_ref().and_then(|install| install.ballot.leader));
             let Some(leader) =

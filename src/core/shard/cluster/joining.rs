@@ -2,8 +2,7 @@
 
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::work::ClusterWork;
-use crate::shard::peers::wire::admin_call;
-use crate::shard::peers::wire::admin_call::{Formation, Joining};
+use crate::shard::peers::wire::admin_call::{self, Formation, Joining};
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_protocol::model::release::FeatureLevel;

@@ -185,12 +185,8 @@ impl Balance<'_> {
         let peers = &mut *self.peers;
         for group in self.groups.iter_mut().filter(|group| !group.is_installing()) {
             if group.must_tell_of_full_disk(now) {
-                let others = group
-                    .log
-                    .replica
-                    .voters()
-                    .iter()
-                    .filter(|voter| **voter != group.log.replica.node());
+                let replica = &group.log.replica;
+                let others = replica.voters().iter().filter(|voter| **voter != replica.node());
                 others.for_each(|node| peers.tell_bad_disk(*node, group.log.id, true));
             }
             group.log.space.lacks_majority = group.lacks_majority(now, |node| peers.reaches(node));

@@ -107,9 +107,8 @@ impl Controlling<'_> {
         if !self.plane.growth.decision.as_ref().is_some_and(holds) {
             let (supply, next) =
                 layout.growth(&given, &self.plane.reports.loads(&self.cluster.control.catalog));
-            let epoch = layout.epoch;
             self.plane.growth.decision =
-                Some(Decision { epoch, given, made_at: now, supply, next });
+                Some(Decision { epoch: layout.epoch, given, made_at: now, supply, next });
         }
     }
 

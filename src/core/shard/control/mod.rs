@@ -34,6 +34,7 @@ pub(crate) mod traffic_window;
 pub(crate) mod work;
 
 /// The state that only shard 0 has.
+#[derive(Default)]
 pub(crate) struct ControlPlane {
     pub confirmations: Confirmations,
     pub catalog_lag: CatalogLag,
@@ -47,12 +48,8 @@ impl ControlPlane {
     /// `None` on all shards but shard 0.
     pub fn new(config: &ShardConfig) -> Option<ControlPlane> {
         (config.shard == CATALOG_SHARD).then(|| ControlPlane {
-            confirmations: Confirmations::default(),
-            catalog_lag: CatalogLag::default(),
-            links: Links::default(),
             reports: Reports::new(config.segment_bytes),
-            growth: Growth::default(),
-            balancer: Balancer::default(),
+            ..ControlPlane::default()
         })
     }
 }

@@ -22,7 +22,7 @@ const WINDOW_SECONDS: f64 = 120.0;
 pub(crate) const REPORT_LIFE: Duration = Duration::from_secs(3);
 
 /// The latest reports.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Reports {
     segment_bytes: u64,
     /// The reports of this node's shards.

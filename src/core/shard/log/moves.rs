@@ -140,22 +140,18 @@ impl Log {
         placement: PartitionPlacement,
         copy: PartitionKey,
     ) -> StateSnapshot {
-        let log_start = partition.log_start();
         let end = partition.high_watermark();
         let mut producers = Vec::new();
         partition.encode_producers(end, &mut producers);
-        let queues = self.stores.queues.encode_as(partition.key, copy);
-        let arrival_times = self.stores.arrival_times.encode_as(partition.key, copy);
         let starts = self.epochs_of(partition, placement).starts();
         let opened = |(producer_id, _)| self.stores.transactions.opened(producer_id).cloned();
-        let open = partition.open_transactions().filter_map(opened).collect();
         StateSnapshot {
-            log_start,
+            log_start: partition.log_start(),
             epochs: Epochs { starts, end },
             producers,
-            queues,
-            arrival_times,
-            open,
+            queues: self.stores.queues.encode_as(partition.key, copy),
+            arrival_times: self.stores.arrival_times.encode_as(partition.key, copy),
+            open: partition.open_transactions().filter_map(opened).collect(),
         }
     }
 

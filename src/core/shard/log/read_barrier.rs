@@ -91,7 +91,6 @@ pub struct BarrierProof<'a> {
 impl ReadBarrier {
     /// The read barrier of a shard that has just started.
     pub fn new(config: &ShardConfig, now: Time) -> ReadBarrier {
-        let clock = AgeClock::new(config.ages.clone(), config.is_alone(), now);
         ReadBarrier {
             is_alone: false,
             lacks_options: false,
@@ -100,7 +99,7 @@ impl ReadBarrier {
             confirmed: None,
             agreed: None,
             lacks_since: None,
-            clock,
+            clock: AgeClock::new(config.ages.clone(), config.is_alone(), now),
         }
     }
 

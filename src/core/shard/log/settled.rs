@@ -464,14 +464,12 @@ impl Log {
             .cleaned(key)
             .map(Cleaned::until)
             .map_or(settled_bytes, |until| bytes_of(manifest.blocks_from(key, until)));
-        let bytes = settled_bytes + partition.journal_bytes_from(manifest.end(key));
         let list = if self.is_serving() { self.settled.packed.list.as_ref() } else { None };
-        let packed_bytes = list.map_or(0, |list| list.bytes(key));
         Kept {
-            bytes,
+            bytes: settled_bytes + partition.journal_bytes_from(manifest.end(key)),
             settled_bytes,
             dirty_bytes,
-            packed_bytes,
+            packed_bytes: list.map_or(0, |list| list.bytes(key)),
             waits: self.settled.waits.get(&key).copied(),
         }
     }

@@ -45,9 +45,7 @@ impl Dials {
         self.places.retain(|place, dial| !unwanted(place, dial));
         for place in places {
             let state = DialState::Waiting(now);
-            let failures = 0;
-            let is_once = false;
-            self.places.entry(*place).or_insert(Dial { state, failures, is_once });
+            self.places.entry(*place).or_insert(Dial { state, failures: 0, is_once: false });
         }
     }
 

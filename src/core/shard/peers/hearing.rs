@@ -252,8 +252,7 @@ impl Peers {
             Request::Layout => PeerEvent::AsksLayout { reply },
             Request::Mark { level } => PeerEvent::AsksMark { level, reply },
             Request::Raft { group, message, .. } => {
-                let message = bytes.slice_ref(message);
-                PeerEvent::Raft { from, group, message, reply }
+                PeerEvent::Raft { from, group, message: bytes.slice_ref(message), reply }
             }
             Request::Leads { group, term } => PeerEvent::Leads { node: from, group, term },
             Request::Losses { question } => {

@@ -53,12 +53,8 @@ impl Peers {
 
     /// Sends a command for the catalog to the leader of group 0. Returns whether it was sent.
     pub fn propose(&mut self, to: NodeId, proposal: u64, command: &[u8]) -> bool {
-        self.ask_member(
-            to,
-            CATALOG_GROUP,
-            Purpose::Propose { proposal },
-            &Request::Propose { command },
-        )
+        let request = Request::Propose { command };
+        self.ask_member(to, CATALOG_GROUP, Purpose::Propose { proposal }, &request)
     }
 
     /// Asks a member how far its journal reaches. Returns whether the request was sent.
@@ -140,11 +136,8 @@ impl Peers {
 
     /// Sends gossip to shard 0 of a node.
     pub(crate) fn tell_gossip(&mut self, to: NodeId, gossip: Gossip) {
-        self.ask(
-            self.place_of(to, CATALOG_GROUP),
-            Purpose::Nothing,
-            &Request::Gossip(Box::new(gossip)),
-        );
+        let place = self.place_of(to, CATALOG_GROUP);
+        self.ask(place, Purpose::Nothing, &Request::Gossip(Box::new(gossip)));
     }
 
     /// Asks a node where its journal of group 0 ends. The answer comes with `round`.

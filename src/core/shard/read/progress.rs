@@ -333,11 +333,10 @@ pub struct RecordsWanted {
 impl RecordsWanted {
     /// All records from this offset on.
     pub(crate) fn all(key: PartitionKey, offset: Offset) -> RecordsWanted {
-        let bytes_max = usize::MAX;
         RecordsWanted {
             key,
             offset,
-            bytes_max,
+            bytes_max: usize::MAX,
             committed_only: false,
             is_delayed: false,
             until: None,

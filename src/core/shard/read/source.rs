@@ -30,7 +30,7 @@ pub(crate) struct ReadContext<'a> {
 }
 
 /// The caches and disk reads that all jobs of a shard share.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct RecordSource {
     /// The time of day in this turn.
     pub wallclock: Wallclock,
@@ -48,12 +48,9 @@ impl RecordSource {
     /// Starts with empty caches.
     pub fn new(memory: &MemorySizes) -> Self {
         RecordSource {
-            wallclock: Wallclock(0),
-            chunks: Chunks::default(),
             blocks: Blocks::new(memory.dense_cache),
             packs: PackCache::new(memory.packs.cache),
-            cursors: Cursors::default(),
-            lacking: BTreeMap::new(),
+            ..RecordSource::default()
         }
     }
 

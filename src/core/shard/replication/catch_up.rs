@@ -543,7 +543,6 @@ impl RaftGroup {
 /// Describes an entry in the form that Raft's log uses.
 fn described(head: &EntryHead) -> ReadEntry {
     let position = head.header.position;
-    let bytes = head.entry_bytes() as u32;
-    let place = Descriptor { position, bytes, crc: head.crc };
+    let place = Descriptor { position, bytes: head.entry_bytes() as u32, crc: head.crc };
     ReadEntry { term: head.header.term, index: head.header.index, place }
 }

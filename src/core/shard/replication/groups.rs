@@ -176,9 +176,7 @@ impl RaftGroups {
     pub fn waiting_requests(&self) -> usize {
         self.groups.iter().map(|group| group.log.queue.len() + group.log.pending.len()).sum()
     }
-}
 
-impl RaftGroups {
     /// Whether this node leads group 0, which holds the catalog.
     pub(crate) fn leads_catalog(&self) -> bool {
         self.get(CATALOG_GROUP).is_some_and(|group| group.log.is_serving())

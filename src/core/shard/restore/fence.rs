@@ -62,10 +62,7 @@ fn partition_keys(group: &Checkpoint) -> impl Iterator<Item = PartitionKey> {
     let of_offsets = consumers.flat_map(|(_, stored)| {
         stored.offsets.keys().chain(stored.staged.keys()).chain(stored.topics.keys())
     });
-    group
-        .partitions
-        .iter()
-        .map(|partition| partition.key)
-        .chain(of_offsets.map(|key| PartitionKey(key.0)))
+    let keys = group.partitions.iter().map(|partition| partition.key);
+    keys.chain(of_offsets.map(|key| PartitionKey(key.0)))
         .chain(group.stores.packs.ends.keys().copied())
 }

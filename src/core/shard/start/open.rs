@@ -105,12 +105,8 @@ fn open_journal(
                 && checkpoint_of(files).is_err()
                 && !config.is_alone() =>
         {
-            return Ok(open_installing(
-                config,
-                files,
-                LogLevel::Error,
-                &Loss::Checkpoint.to_string(),
-            ));
+            let why = Loss::Checkpoint.to_string();
+            return Ok(open_installing(config, files, LogLevel::Error, &why));
         }
         Err(why) => return Err(refusal(config, group, &why)),
     };
@@ -381,7 +377,6 @@ pub fn replay_group(
     let mut source = Salvage::new(source, segment_bytes);
     let recovered = recover(node, segment_bytes, files, applied, &mut source, visit);
     let (recovered, damaged_tail) = recovered.map_err(|error| error.to_string())?;
-    let unreadable = source.unreadable;
     Ok(Replayed {
         applied,
         catalog,
@@ -393,7 +388,7 @@ pub fn replay_group(
         latest_date,
         recovered,
         damaged_tail,
-        unreadable,
+        unreadable: source.unreadable,
     })
 }
 

@@ -35,7 +35,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const DRAIN_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The memory limit for a shard's older entries, and the state of enforcing it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct CacheMaintenance {
     pub limit: CacheLimit,
     pub due: Option<Time>,
@@ -54,15 +54,7 @@ pub(crate) struct CacheMaintenance {
 impl CacheMaintenance {
     /// A shard keeps no older entries until the node gives it memory for them.
     pub fn new(now: Time) -> CacheMaintenance {
-        CacheMaintenance {
-            limit: CacheLimit::default(),
-            due: None,
-            needs: Needs::default(),
-            checked_bytes: 0,
-            drains: Vec::new(),
-            unmoved: Vec::new(),
-            began: now,
-        }
+        CacheMaintenance { began: now, ..CacheMaintenance::default() }
     }
 
     /// Makes the next eviction check due at once, because the limit or the cache's contents

@@ -5,8 +5,7 @@ use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::state::State;
-use crate::shard::log::retention;
-use crate::shard::log::retention::Maintenance;
+use crate::shard::log::retention::{self, Maintenance};
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::storage::time_slices::RetentionCursor;
 use crate::shard::storage::work::StorageWork;
@@ -46,10 +45,8 @@ impl StorageWork<'_> {
 
     /// Begins the check of retention for all partitions.
     pub(crate) fn check_partitions(&mut self, now: Now) {
-        self.storage
-            .time_slices
-            .retention
-            .get_or_insert(RetentionCursor { group: RaftGroupId(0), slot: 0 });
+        let first = RetentionCursor { group: RaftGroupId(0), slot: 0 };
+        self.storage.time_slices.retention.get_or_insert(first);
         self.step_retention(now);
     }
 
@@ -138,8 +135,7 @@ impl StorageWork<'_> {
             let bytes = taken.bytes;
             group.snapshots.keep(|| retention::start_after(&group.log, until.end), until, &bytes);
             let group = group.log.id;
-            let position = until.end;
-            self.outputs.push_back(Output::WriteCheckpoint { group, position, bytes });
+            self.outputs.push_back(Output::WriteCheckpoint { group, position: until.end, bytes });
         }
     }
 

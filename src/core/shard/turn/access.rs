@@ -41,15 +41,13 @@ impl Shard {
         now: Now,
     ) {
         let principal = option.into();
-        let host = String::new();
-        let operator = Client { principal, host, listener: ListenerId(0) };
+        let operator = Client { principal, host: String::new(), listener: ListenerId(0) };
         self.with_author(self.config.access.audit.then_some(&operator), now, |shard| {
-            let groups = &mut shard.groups;
             shard.cluster.control.propose(
                 command,
                 waiter,
                 &shard.cluster.view,
-                groups,
+                &mut shard.groups,
                 &mut shard.outputs,
             );
         });

@@ -30,14 +30,12 @@ impl Shard {
                     self.apis.shares.on_committed(partition);
                 }
                 LogEvent::Command { command, request_id } => {
-                    let groups = &mut self.groups;
-                    let outputs = &mut self.outputs;
                     self.cluster.control.committed(
                         *command,
                         request_id,
                         &self.cluster.view,
-                        groups,
-                        outputs,
+                        &mut self.groups,
+                        &mut self.outputs,
                     );
                 }
                 LogEvent::State { kind: StateKind::ConsumerGroups, batch } => {
@@ -59,11 +57,8 @@ impl Shard {
                     self.apis.fetches.on_log_start(partition);
                     self.apis.shares.on_committed(partition);
                     let group = self.groups.at(index);
-                    let log_start = group
-                        .log
-                        .partitions
-                        .by_key(partition)
-                        .map(|partition| partition.log_start().0);
+                    let stored = group.log.partitions.by_key(partition);
+                    let log_start = stored.map(|partition| partition.log_start().0);
                     if trimmable.last() != Some(&index) {
                         trimmable.push(index);
                     }

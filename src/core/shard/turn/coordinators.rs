@@ -38,11 +38,8 @@ impl Shard {
             return;
         }
         self.clients.connections.release(request_context.id);
-        self.clients.sessions.enter(
-            request_context.connection(),
-            &self.cluster.control.catalog,
-            now.time,
-        );
+        let catalog = &self.cluster.control.catalog;
+        self.clients.sessions.enter(request_context.connection(), catalog, now.time);
         let attempt = Attempt { request_context, frame: &frame, resumed: Some(&refusals) };
         match request_context.header.api_key {
             PRODUCE_KEY => self.on_transactional_produce(now, attempt),

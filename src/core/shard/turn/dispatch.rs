@@ -47,12 +47,8 @@ impl Shard {
                 Some(id) => self.transacting(now).init(attempt, id, &request),
                 None => {
                     let rights = self.clients.sessions.rights(&self.cluster.control.catalog);
-                    self.apis.producer_ids.on_request(
-                        time,
-                        request_context,
-                        rights,
-                        &mut self.clients.connections,
-                    );
+                    let connections = &mut self.clients.connections;
+                    self.apis.producer_ids.on_request(time, request_context, rights, connections);
                 }
             },
             Request::AddPartitionsToTxn(request) => {
@@ -125,18 +121,12 @@ impl Shard {
             }
             Request::ShareFetch(request) => {
                 self.clients.connections.note_reader(request_context, frame);
-                self.shares(now).share_fetch(
-                    request_context,
-                    Flags::of(&request_context.header, frame),
-                    &request,
-                );
+                let flags = Flags::of(&request_context.header, frame);
+                self.shares(now).share_fetch(request_context, flags, &request);
             }
             Request::ShareAcknowledge(request) => {
-                self.shares(now).share_acknowledge(
-                    request_context,
-                    Flags::of(&request_context.header, frame),
-                    &request,
-                );
+                let flags = Flags::of(&request_context.header, frame);
+                self.shares(now).share_acknowledge(request_context, flags, &request);
             }
             Request::DescribeShareGroupOffsets(request) => {
                 self.shares(now).describe_share_offsets(request_context, &request)

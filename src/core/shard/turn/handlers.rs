@@ -31,15 +31,13 @@ impl Shard {
 
     #[inline]
     pub(crate) fn fetching(&mut self) -> (&mut Fetches, FetchContext<'_>) {
-        let repairs = &mut self.storage.repairs;
-        let outputs = &mut self.outputs;
         self.apis.fetching(
             &self.config,
             &self.cluster,
             &self.groups,
             &mut self.clients,
-            repairs,
-            outputs,
+            &mut self.storage.repairs,
+            &mut self.outputs,
         )
     }
 

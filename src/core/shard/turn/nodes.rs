@@ -74,12 +74,8 @@ impl Shard {
             self.cluster.control.expire_proposals(now.time, &self.cluster.view, &mut self.outputs);
             let is_open =
                 |request| self.apis.admin_requests.is_open(request, &self.clients.connections);
-            self.cluster.control.repeat_lost(
-                is_open,
-                &self.cluster.view,
-                &mut self.groups,
-                &mut self.outputs,
-            );
+            let view = &self.cluster.view;
+            self.cluster.control.repeat_lost(is_open, view, &mut self.groups, &mut self.outputs);
             self.poll_gossip(now.time);
             self.poll_members(now);
             self.balance().move_leaders(now.time);
@@ -260,8 +256,7 @@ impl Shard {
             }
             PeerEvent::Proposed { proposal, version } => {
                 let cluster = &self.cluster.view;
-                let outputs = &mut self.outputs;
-                self.cluster.control.on_proposed(proposal, version, cluster, outputs);
+                self.cluster.control.on_proposed(proposal, version, cluster, &mut self.outputs);
             }
             PeerEvent::Asked { question, reply } => {
                 self.repair().on_journal_question(question, reply)

@@ -100,11 +100,8 @@ impl Shard {
             || self.groups.iter().any(|group| group.log.replica.members().len() != 1);
         // While the shard starts, a user who has logged in must wait until it serves, since the
         // user's rights are in the catalog.
-        let is_user = self
-            .clients
-            .sessions
-            .client(connection)
-            .is_some_and(|client| client.principal != ANONYMOUS);
+        let client = self.clients.sessions.client(connection);
+        let is_user = client.is_some_and(|client| client.principal != ANONYMOUS);
         let is_heard = needs_others && !is_user;
         match Connections::peek_frame(&read) {
             Some(frame) if is_heard && wire::is_hello(&read.bytes[frame.clone()]) => {

@@ -137,8 +137,7 @@ impl Shard {
         match catalog {
             Some(catalog) if id == CATALOG_GROUP => {
                 let cluster = &self.cluster.view;
-                let outputs = &mut self.outputs;
-                self.cluster.control.replace(catalog, cluster, &mut self.groups, outputs);
+                self.cluster.control.replace(catalog, cluster, &mut self.groups, &mut self.outputs);
             }
             _ => self.cluster.control.adopt_partitions(&mut self.groups),
         }

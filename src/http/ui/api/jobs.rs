@@ -115,8 +115,7 @@ pub fn letters(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         None => None,
     };
     let group = form.text("group");
-    let until = Instant::now() + WEB_UI_WORK_TIME;
-    let page = Page { group, from, count: ROWS_MAX, until };
+    let page = Page { group, from, count: ROWS_MAX, until: Instant::now() + WEB_UI_WORK_TIME };
     let decoder = visitor.schemas.decoder(subjects);
     let unsent = unsent(&mut visitor.cluster, &page, &told, &topics, |record| {
         LazyRecord::new(record, &decoder).shown(WEB_UI_PREVIEW_BYTES)

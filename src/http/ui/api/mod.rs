@@ -161,12 +161,8 @@ impl<'a> Visitor<'a> {
     }
 
     fn brokers_up(&self) -> BTreeSet<i32> {
-        self.described
-            .brokers
-            .iter()
-            .filter(|broker| !broker.is_fenced)
-            .map(|broker| *broker.broker_id)
-            .collect()
+        let unfenced = self.described.brokers.iter().filter(|broker| !broker.is_fenced);
+        unfenced.map(|broker| *broker.broker_id).collect()
     }
 
     /// Requests the metadata of these topics, or of all. A cluster without a majority still names

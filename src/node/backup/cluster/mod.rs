@@ -307,13 +307,9 @@ impl Backup<'_> {
             "Raft groups without a leader have just got partitions of {}: try again",
             alone.emptied_in_words()
         );
-        whole::check_all(
-            path,
-            self.copies.values().map(|copy| &copy.dense).zip(&files),
-            &alone,
-            segment_bytes,
-        )
-        .map_err(|why| anyhow!("the cluster can't be backed up: {why}"))?;
+        let copies = self.copies.values().map(|copy| &copy.dense).zip(&files);
+        whole::check_all(path, copies, &alone, segment_bytes)
+            .map_err(|why| anyhow!("the cluster can't be backed up: {why}"))?;
         for group in &alone.groups {
             let dir = self.target.group(group.group)?;
             self.target.write(&dir, "vote", &group.vote)?;

@@ -38,12 +38,8 @@ impl OwnShard {
 
     pub fn admin_call(&self, call: &AdminCall) -> Result<Vec<u8>> {
         if let AdminCall::Files { group, question } = *call {
-            return answer(
-                &self.node.data_dir,
-                group,
-                question,
-                DiskShare::new(&self.node.disk, DiskUser::Backups),
-            );
+            let share = DiskShare::new(&self.node.disk, DiskUser::Backups);
+            return answer(&self.node.data_dir, group, question, share);
         }
         // A backup's request goes to the shard twice: the first message lets the shard act on it,
         // and the second fetches the answer. A shard only answers a question after it has handled

@@ -6,8 +6,7 @@
 
 use std::path::PathBuf;
 
-use super::checks::{ConfigError, within};
-use crate::config::checks::{items, one_of};
+use super::checks::{ConfigError, items, one_of, within};
 use crate::config::listeners::Listener;
 use crate::config::rest::RestApi;
 use hutong_protocol::limits::USER_NAME_BYTES_MAX;

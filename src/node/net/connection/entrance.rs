@@ -127,9 +127,8 @@ impl Connection {
             Err(error) => {
                 io.counters.tls_handshakes_failed.up();
                 if is_refused_certificate(&error) {
-                    let connection = self.id;
                     let why = error.to_string();
-                    io.inbox.push(Input::CertificateRefused { connection, why });
+                    io.inbox.push(Input::CertificateRefused { connection: self.id, why });
                 }
                 if is_mistake(&error) {
                     self.warn(io, &error);

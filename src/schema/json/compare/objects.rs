@@ -47,12 +47,8 @@ impl<'a> Comparison<'a> {
         found.add(self.dependencies(pair, &written)?);
         if let Some(read) = pair.reader.property_names {
             let written = pair.writers.iter().filter_map(|writer| writer.property_names);
-            found.add(self.covers(
-                pair.goal.mode,
-                read,
-                &Vec::from_iter(written),
-                Kinds::STRING,
-            )?);
+            let written = Vec::from_iter(written);
+            found.add(self.covers(pair.goal.mode, read, &written, Kinds::STRING)?);
         }
         Ok(found)
     }

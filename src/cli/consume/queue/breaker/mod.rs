@@ -139,7 +139,7 @@ struct ProbeRank {
     id: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Breaker {
     /// The most jobs that may run at a time, from `--jobs`.
     slots: u64,
@@ -160,18 +160,7 @@ pub struct Breaker {
 
 impl Breaker {
     pub fn new(slots: u64) -> Breaker {
-        Breaker {
-            slots,
-            concurrency: slots,
-            lowered_at: None,
-            last_shed: None,
-            jobs: BTreeMap::new(),
-            evidence: Evidence::default(),
-            open: None,
-            is_port_down: false,
-            waiting_since: None,
-            last_end: None,
-        }
+        Breaker { slots, concurrency: slots, ..Breaker::default() }
     }
 
     pub fn is_open(&self) -> bool {

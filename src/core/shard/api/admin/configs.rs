@@ -266,13 +266,8 @@ impl Admin<'_> {
             return self.count_losses(request_context, response, commands);
         }
         let response = Response::IncrementalAlterConfigs(response);
-        self.run(
-            request_context,
-            self.config_deadline(),
-            response,
-            commands,
-            request.validate_only,
-        );
+        let deadline = self.config_deadline();
+        self.run(request_context, deadline, response, commands, request.validate_only);
     }
 
     /// The preliminary result and the command for each resource, which is given as its kind, its

@@ -72,12 +72,8 @@ impl Admin<'_> {
                         (ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, Some(NEVER_UNCLEAN))
                     }
                     (_, Some(group)) => {
-                        if self
-                            .cluster
-                            .holders(group)
-                            .first()
-                            .is_some_and(|node| self.cluster.is_up(*node))
-                        {
+                        let preferred = self.cluster.holders(group).first();
+                        if preferred.is_some_and(|node| self.cluster.is_up(*node)) {
                             election.groups.insert(group);
                             election.partitions.push((topics.len(), results.len(), group));
                         }

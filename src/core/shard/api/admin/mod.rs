@@ -361,9 +361,7 @@ impl Admin<'_> {
         let waiter = CommandWaiter::Admin { request: id, part };
         self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
     }
-}
 
-impl Admin<'_> {
     /// The rights of the request that is being handled.
     fn rights(&self) -> Rights<'_> {
         self.sessions.rights(&self.control.catalog)

@@ -95,13 +95,8 @@ impl Admin<'_> {
             );
         }
         let response = Response::AlterQuotas(response);
-        self.run(
-            request_context,
-            self.config_deadline(),
-            response,
-            commands,
-            request.validate_only,
-        );
+        let deadline = self.config_deadline();
+        self.run(request_context, deadline, response, commands, request.validate_only);
     }
 
     /// Charges the partitions that a valid command creates or deletes to the client's quota. If the

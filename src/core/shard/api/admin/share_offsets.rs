@@ -73,13 +73,8 @@ impl Admin<'_> {
             split(checked.map(|_| command_of(&request.group_id, change)));
         let response = response.with_error_code(code.code()).with_error_message(message);
         command.iter().for_each(|command| self.note_queue_starts(command));
-        self.run(
-            request_context,
-            self.config_deadline(),
-            Response::AlterShareOffsets(response),
-            vec![command],
-            false,
-        );
+        let response = Response::AlterShareOffsets(response);
+        self.run(request_context, self.config_deadline(), response, vec![command], false);
     }
 
     /// Handles a DeleteShareGroupOffsets request.
@@ -109,13 +104,8 @@ impl Admin<'_> {
             split(checked.map(|()| command_of(&request.group_id, change)));
         let response = response.with_error_code(code.code()).with_error_message(message);
         command.iter().for_each(|command| self.note_queue_starts(command));
-        self.run(
-            request_context,
-            self.config_deadline(),
-            Response::DeleteShareOffsets(response),
-            vec![command],
-            false,
-        );
+        let response = Response::DeleteShareOffsets(response);
+        self.run(request_context, self.config_deadline(), response, vec![command], false);
     }
 
     /// Whether the request only sets start offsets in topics to which the share group hasn't

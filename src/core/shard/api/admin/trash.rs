@@ -23,8 +23,7 @@ use hutong_protocol::security::acl::ResourceKind;
 impl Admin<'_> {
     /// The topics in the trash that the client may know of.
     pub(super) fn list_trash(&self) -> Trash {
-        let catalog = &self.control.catalog;
-        let all = catalog.trash().iter();
+        let all = self.control.catalog.trash().iter();
         let visible = all.filter(|trashed| self.rights().sees_topic(&trashed.topic.name));
         let topics = visible.map(|trashed| self.describe_trashed(trashed)).collect();
         Trash { is_on: true, topics }

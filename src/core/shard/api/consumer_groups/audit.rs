@@ -112,11 +112,8 @@ impl Coordination<'_> {
         let old = keys.map_or_else(all, <[_]>::to_vec).into_iter();
         let old = old.filter_map(|key| Some((key, stored?.offsets.get(&key)?.offset)));
         let action = action + &self.listed_offsets("old offsets", old);
-        let waiting = self
-            .state
-            .audited
-            .waiting
-            .entry((request_context.connection(), request_context.id.sequence));
+        let key = (request_context.connection(), request_context.id.sequence);
+        let waiting = self.state.audited.waiting.entry(key);
         waiting.or_default().push(AuditEvent { action, ..author.clone() });
     }
 

@@ -59,11 +59,8 @@ impl Coordination<'_> {
         let host = self.connections.host(request_context.connection());
         let beat = word_heartbeat(member_id, client_id, &host, request);
         self.connections.hold(request_context.id);
-        let caller = self.wait(
-            request_context,
-            Reply::Heartbeat(request.group_id.clone()),
-            vec![raft_group],
-        );
+        let reply = Reply::Heartbeat(request.group_id.clone());
+        let caller = self.wait(request_context, reply, vec![raft_group]);
         // Use the settings that this consumer group overrides. Only this request depends on such
         // settings, so the others use the broker's.
         let settings =

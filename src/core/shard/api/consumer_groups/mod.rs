@@ -314,12 +314,8 @@ impl Coordination<'_> {
     }
 
     fn answered(&mut self, raft_group: RaftGroupId, caller: Caller, answer: Answer) {
-        if self
-            .state
-            .waitlist
-            .answered(raft_group, caller)
-            .is_none_or(|waiting| !waiting.missing.is_empty())
-        {
+        let waiting = self.state.waitlist.answered(raft_group, caller);
+        if waiting.is_none_or(|waiting| !waiting.missing.is_empty()) {
             return;
         }
         let Some(waiting) = self.state.waitlist.requests.remove(&caller) else { return };

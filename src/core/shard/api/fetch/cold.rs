@@ -161,12 +161,8 @@ impl Fetches {
             let progress = &mut self.jobs[job].progress;
             for part in 0..progress.parts.len() {
                 if std::mem::take(&mut progress.parts[part].is_cold) {
-                    self.source.step_part(
-                        PartId { job, part },
-                        progress,
-                        false,
-                        &mut context.for_reading(),
-                    );
+                    let part_id = PartId { job, part };
+                    self.source.step_part(part_id, progress, false, &mut context.for_reading());
                 }
                 if now >= deadline && std::mem::take(&mut progress.parts[part].is_cold) {
                     progress.parts[part].error = ErrorCode::REQUEST_TIMED_OUT;

@@ -139,10 +139,9 @@ impl Fetches {
                 ReadProgress::of_searches(vec![part], vec![search])
             }
             None => {
-                let until = Some(offsets.end);
                 let asked = RecordsWanted {
                     committed_only,
-                    until,
+                    until: Some(offsets.end),
                     ..RecordsWanted::all(place.key, offsets.start)
                 };
                 let part = FetchPartition::new(0, Some(place.group), ErrorCode::NONE, asked);

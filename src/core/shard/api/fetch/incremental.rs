@@ -47,10 +47,8 @@ impl Fetches {
         if (id, epoch) == (NO_SESSION, NO_SESSION_EPOCH) {
             return FetchRoute::Alone;
         }
-        let owner = context
-            .sessions
-            .client(request_context.connection())
-            .map_or("", |client| &client.principal);
+        let client = context.sessions.client(request_context.connection());
+        let owner = client.map_or("", |client| &client.principal);
         let by_id = request_context.version() >= FETCH_TOPIC_IDS_FROM;
         let slots = context.catalog.broker_config().fetch_session_slots();
         // A request with a name that no topic can have gets no session, since the session would

@@ -133,9 +133,7 @@ impl Fetches {
             known_readers: KnownReaders::default(),
         }
     }
-}
 
-impl Fetches {
     /// Passes the time of the new turn to the caches, which drop their expired blocks.
     #[inline]
     pub(crate) fn begin_turn(&mut self, now: Now) {

@@ -267,14 +267,12 @@ impl Departure {
             holding.draft.filter(|(other, at)| other == sum && *at < state_snapshot.len() as u64);
         let at = has.map_or(0, |(_, at)| at as usize);
         let end = state_snapshot.len().min(at + MOVE_PART_BYTES);
-        let bytes = state_snapshot[at..end].to_vec();
-        let is_last = end == state_snapshot.len();
         Some(StateSnapshotPart {
             attempt: fenced.attempt,
             sum: *sum,
             at: at as u64,
-            bytes,
-            is_last,
+            bytes: state_snapshot[at..end].to_vec(),
+            is_last: end == state_snapshot.len(),
         })
     }
 
@@ -455,9 +453,8 @@ impl Moving<'_> {
             }
             departure.obstacle = Some(Obstacle::Unreadable);
             if now.since(*departure.unreadable_since.get_or_insert(now)) >= READ_PATIENCE {
-                let copy = moving.copy;
                 let why = Cancellation::Unreadable;
-                departure.decided.get_or_insert(MoveChange::Cancel { copy, why });
+                departure.decided.get_or_insert(MoveChange::Cancel { copy: moving.copy, why });
             }
             return;
         };

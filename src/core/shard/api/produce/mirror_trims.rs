@@ -72,14 +72,8 @@ impl Produce<'_> {
                 Ok(checked) => {
                     let wait_ms = deadline.since(now).as_millis() as u32;
                     let wanted = ProduceOptions { acks: MIRROR_ACKS, wait_ms };
-                    self.enqueue(
-                        now,
-                        wanted,
-                        &copied_range,
-                        0..copied_range.len(),
-                        checked,
-                        answer,
-                    );
+                    let records = 0..copied_range.len();
+                    self.enqueue(now, wanted, &copied_range, records, checked, answer);
                 }
                 Err(outcome) => self.answer(answer, outcome),
             }

@@ -379,14 +379,8 @@ impl<'a> Produce<'a> {
                             answer,
                         });
                     } else {
-                        self.enqueue(
-                            now.time,
-                            wanted,
-                            frame,
-                            records,
-                            Checked { order, ..checked },
-                            answer,
-                        );
+                        let checked = Checked { order, ..checked };
+                        self.enqueue(now.time, wanted, frame, records, checked, answer);
                     }
                 }
                 Err(ProduceOutcome::Unchecked) => {
@@ -431,12 +425,8 @@ impl<'a> Produce<'a> {
         bytes: usize,
     ) {
         if !self.connections.count_records(request_id.connection, Direction::Write, topic, bytes) {
-            self.count_first_write(
-                RequestContext { id: request_id, header: *header },
-                frame,
-                topic,
-                bytes,
-            );
+            let request_context = RequestContext { id: request_id, header: *header };
+            self.count_first_write(request_context, frame, topic, bytes);
         }
     }
 

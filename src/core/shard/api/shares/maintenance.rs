@@ -77,10 +77,8 @@ impl Sharing<'_> {
             }
             if sweeps {
                 let first = QueueId { partition: PartitionKey(0), subscription: 0 };
-                self.state
-                    .maintenance
-                    .sweeps
-                    .insert(raft_group, SweepCursor { queue: Some(first), slot: 0 });
+                let cursor = SweepCursor { queue: Some(first), slot: 0 };
+                self.state.maintenance.sweeps.insert(raft_group, cursor);
             }
             if let Some(SweepCursor { queue, slot }) =
                 self.state.maintenance.sweeps.remove(&raft_group)

@@ -65,7 +65,7 @@ pub(crate) use members::{check_empty, is_share_group};
 pub(crate) use spot::Spot;
 
 /// A shard's state between the requests of share groups.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Shares {
     /// Whether share groups have been used on this shard. Until then, a turn skips all their work.
     pub is_used: bool,
@@ -116,28 +116,6 @@ pub(crate) struct Sharing<'a> {
 }
 
 impl Shares {
-    pub(crate) fn new() -> Shares {
-        Shares {
-            is_used: false,
-            proposals: Vec::new(),
-            sessions: ShareSessions::default(),
-            lines: Lines::default(),
-            calls: BTreeMap::new(),
-            next_caller: 0,
-            timers: BTreeSet::new(),
-            runnable: Vec::new(),
-            opened: Opened::default(),
-            led: Vec::new(),
-            grown: Vec::new(),
-            closed: Vec::new(),
-            subscribing: BTreeMap::new(),
-            preparing: BTreeMap::new(),
-            questions: Questions::default(),
-            maintenance: Maintenance::default(),
-            survey: QueueSurvey::default(),
-        }
-    }
-
     /// Notes that a partition has new records, or a new log start.
     #[inline]
     pub(crate) fn on_committed(&mut self, key: PartitionKey) {

@@ -149,11 +149,8 @@ impl Sharing<'_> {
             api_index(request_context.header.api_key).expect("what isn't offered isn't answered");
         let throttle_ms = self.connections.throttle_ms(request_context.connection());
         let frame = field_response(&request_context.header, throttle_ms, tag, field);
-        self.connections.answer_with(
-            api,
-            request_context.id,
-            vec![ResponseSlice::Bytes(frame.into())],
-        );
+        let slices = vec![ResponseSlice::Bytes(frame.into())];
+        self.connections.answer_with(api, request_context.id, slices);
     }
 
     /// The partitions that a request asks about, still without their state. Their number is
@@ -261,11 +258,8 @@ impl Sharing<'_> {
             groups.iter().for_each(|group| self.connections.traffic.error(api, group.error));
             let throttle_ms = self.connections.throttle_ms(request_context.connection());
             let frame = offsets_response(&request_context.header, throttle_ms, &groups);
-            self.connections.answer_with(
-                api,
-                request_context.id,
-                vec![ResponseSlice::Bytes(frame.into())],
-            );
+            let slices = vec![ResponseSlice::Bytes(frame.into())];
+            self.connections.answer_with(api, request_context.id, slices);
         }
     }
 

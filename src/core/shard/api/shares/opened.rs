@@ -56,9 +56,8 @@ pub(super) struct Opener<'a> {
 impl<'a> Opener<'a> {
     pub fn new(opened: &'a mut Opened, spot: &Spot<'_>, memory: &MemorySizes) -> Opener<'a> {
         let partition = spot.place.key;
-        let committed = spot.config.committed_only;
         let bytes_max = QUEUE_OPENED_BYTES_MAX.min(memory.fetch_response);
-        Opener { opened, partition, committed, bytes_max, bytes: 0 }
+        Opener { opened, partition, committed: spot.config.committed_only, bytes_max, bytes: 0 }
     }
 
     /// Decodes a batch, or finds it in the cache. `None` if the batch can only be sent as it is.

@@ -125,12 +125,9 @@ impl Sharing<'_> {
             return Err((ErrorCode::KAFKA_STORAGE_ERROR, "The disk is full: free some space."));
         }
         let end = log.partitions.by_key(spot.place.key).ok_or(NOT_YET)?.high_watermark().0;
-        let queue = Queue::of_state_snapshot(
-            &import.state_snapshot,
-            spot.number(),
-            spot.topic.config.priorities,
-            end,
-        );
+        let priorities = spot.topic.config.priorities;
+        let queue =
+            Queue::of_state_snapshot(&import.state_snapshot, spot.number(), priorities, end);
         let leader = log.leaders.queues.leader.as_mut().filter(|leader| !leader.is_far_ahead());
         if !leader.ok_or(NOT_YET)?.import(&log.stores.queues, spot.id, &queue.ok_or(INVALID)?) {
             let why = "The Raft group has too many queues or unfinished records.";

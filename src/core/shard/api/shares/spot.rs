@@ -72,9 +72,6 @@ impl<'a> Spot<'a> {
     ) -> Option<Spot<'a>> {
         let subscription = catalog.share_groups().subscription(group, topic.id)?;
         let place = place(topic, partition)?;
-        let id = QueueId { partition: place.key, subscription: subscription.key };
-        let config = catalog.group_configs().of_share(group);
-        let version = catalog.version;
         let is_first = || {
             let first = catalog.share_groups().readers(topic.id).next();
             first.is_some_and(|(_, first)| first.key == subscription.key)
@@ -84,10 +81,10 @@ impl<'a> Spot<'a> {
             topic,
             partition,
             place,
-            id,
-            config,
+            id: QueueId { partition: place.key, subscription: subscription.key },
+            config: catalog.group_configs().of_share(group),
             subscription,
-            version,
+            version: catalog.version,
             drops_skipped: topic.config.drops_finished && is_first(),
         })
     }

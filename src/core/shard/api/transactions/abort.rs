@@ -66,13 +66,8 @@ impl Transacting<'_> {
             let topics = marker.topics.iter().map(|topic| {
                 let partitions = topic.partition_indexes.iter().map(|number| {
                     let asked = allowed.and_then(|()| {
-                        self.abort_in(
-                            &topic.name,
-                            *number,
-                            producer,
-                            start,
-                            &request_context.header,
-                        )
+                        let header = &request_context.header;
+                        self.abort_in(&topic.name, *number, producer, start, header)
                     });
                     aborting.asked.push(asked.map(|group| (group, producer.id)));
                     WritableTxnMarkerPartitionResult::default().with_partition_index(*number)

@@ -88,11 +88,8 @@ impl Transacting<'_> {
             Err(code) => return self.respond(request_context, Reply::End, Err(code)),
         };
         if self.now.time < self.state.held_until {
-            return self.respond(
-                request_context,
-                Reply::End,
-                Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
-            );
+            let code = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
+            return self.respond(request_context, Reply::End, Err(code));
         }
         if protocol == Protocol::V1 && self.shuts_out(request_context, coordinator, id, producer) {
             return;
@@ -183,14 +180,8 @@ impl Transacting<'_> {
         let caller = self.wait_for(coordinator, request_context, reply);
         let enrolment = Enrolment { id, producer, protocol: Protocol::V1, parts: &parts };
         self.with(coordinator, |leader, context| {
-            leader.add(
-                caller,
-                request_context.connection(),
-                &enrolment,
-                groups,
-                unmoved_at,
-                context.now,
-            )
+            let connection = request_context.connection();
+            leader.add(caller, connection, &enrolment, groups, unmoved_at, context.now)
         });
     }
 
@@ -305,9 +296,8 @@ impl Transacting<'_> {
             self.respond(request_context, reply, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
         } else {
             let reply = Reply::Resume(frame.clone(), Vec::new());
-            let missing = Vec::new();
             let until = self.now.time + BLOCK_WAIT_MAX;
-            let waiting = WaitingCall { request_context, reply, missing, until };
+            let waiting = WaitingCall { request_context, reply, missing: Vec::new(), until };
             let caller = self.state.wait(waiting, self.connections);
             self.state.without_id.push(caller);
         }

@@ -169,11 +169,8 @@ impl Transacting<'_> {
             without_id.retain(|caller| waitlist.requests.contains_key(caller));
         }
         for WaitingCall { request_context, reply, .. } in late {
-            self.respond(
-                request_context,
-                reply,
-                Err(code_of(Fault::Busy, &request_context.header)),
-            );
+            let code = code_of(Fault::Busy, &request_context.header);
+            self.respond(request_context, reply, Err(code));
         }
     }
 
@@ -189,11 +186,8 @@ impl Transacting<'_> {
     pub(super) fn wait_or_respond(&mut self, waiting: WaitingCall) {
         if waiting.missing.is_empty() {
             let WaitingCall { request_context, reply, .. } = waiting;
-            return self.respond(
-                request_context,
-                reply,
-                Err(code_of(Fault::Busy, &request_context.header)),
-            );
+            let code = code_of(Fault::Busy, &request_context.header);
+            return self.respond(request_context, reply, Err(code));
         }
         self.state.wait(waiting, self.connections);
     }

@@ -33,6 +33,7 @@ pub mod rights;
 mod writable;
 
 /// The sessions of a shard.
+#[derive(Default)]
 pub struct Sessions {
     config: AccessConfig,
     slots: Slab<Session>,
@@ -103,18 +104,7 @@ impl Sessions {
         Sessions {
             is_strict: has_sasl || config.connections_per_address_max.is_some(),
             config: config.clone(),
-            slots: Slab::new(),
-            by_id: FxHashMap::default(),
-            entered: 0,
-            entered_writable: 0,
-            inspects: false,
-            staleness: Staleness::Current,
-            checks_writes: false,
-            asker: None,
-            denials: Cell::default(),
-            deadlines: BTreeSet::new(),
-            by_address: BTreeMap::new(),
-            drawn: 0,
+            ..Sessions::default()
         }
     }
 

@@ -95,8 +95,7 @@ struct RunInProgress {
 impl RunInProgress {
     fn new(partition: PartitionSlot, first: u32, line: Run) -> RunInProgress {
         let last = first;
-        let part = Erasure::Never;
-        RunInProgress { partition, first, last, line, unused: 0, part, padding: 0 }
+        RunInProgress { partition, first, last, line, unused: 0, part: Erasure::Never, padding: 0 }
     }
 }
 

@@ -155,8 +155,7 @@ pub(super) fn add_with_offsets(all: &[u8], index: u32, workspace: &mut Workspace
                 coordinator_epoch: marker.coordinator_epoch,
             });
             let partition = line.partition;
-            let producer_id = batch.producer_id;
-            workspace.edges.push(Edge { partition, producer_id, offset, end });
+            workspace.edges.push(Edge { partition, producer_id: batch.producer_id, offset, end });
         }
     }
     run.line.bytes += all.len() as u32;

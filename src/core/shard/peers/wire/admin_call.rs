@@ -307,8 +307,7 @@ impl AdminCall {
             }
             TRANSFER => {
                 let group = RaftGroupId(reader.u32()?);
-                let to = NodeId(reader.u32()?);
-                AdminCall::Change(Change::Transfer { group, to })
+                AdminCall::Change(Change::Transfer { group, to: NodeId(reader.u32()?) })
             }
             LOADS => AdminCall::Loads,
             BALANCE_LOADS => AdminCall::Change(Change::BalanceLoads {

@@ -160,15 +160,11 @@ impl GroupPacks {
     /// Reads the answer of a shard.
     pub fn decode_all(bytes: &[u8]) -> Result<Vec<GroupPacks>, DecodeError> {
         let all = read_all(bytes, |reader| {
-            let group = RaftGroupId(reader.u32()?);
-            let appended = LogIndex(reader.u64()?);
-            let owner = reader.option(Reader::u64)?;
-            let next = reader.u32()?;
             Ok(GroupPacks {
-                group,
-                appended,
-                owner,
-                next,
+                group: RaftGroupId(reader.u32()?),
+                appended: LogIndex(reader.u64()?),
+                owner: reader.option(Reader::u64)?,
+                next: reader.u32()?,
                 spans: read_list(reader, usize::MAX, Span::decode)?,
             })
         });

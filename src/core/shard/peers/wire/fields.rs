@@ -46,9 +46,7 @@ pub(crate) fn put_endpoints(endpoints: &Endpoints, out: &mut Vec<u8>) {
 
 pub(crate) fn endpoints(reader: &mut PeerFields<'_>) -> Result<Endpoints, NotUnderstood> {
     let all = (0..reader.u8()?).map(|_| {
-        let listener = reader.text()?;
-        let host = reader.text()?;
-        Ok(Endpoint { listener, host, port: reader.u16()? })
+        Ok(Endpoint { listener: reader.text()?, host: reader.text()?, port: reader.u16()? })
     });
     Endpoints::new(all.collect::<Result<_, NotUnderstood>>()?).ok_or(NotUnderstood)
 }

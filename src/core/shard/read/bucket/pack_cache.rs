@@ -145,7 +145,7 @@ struct PackRead {
 }
 
 /// The blocks from the bucket in a shard's memory.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct PackCache {
     now: Time,
     /// When the cache next searches for blocks whose time is up. Never, if it is empty.
@@ -166,18 +166,7 @@ pub(crate) struct PackCache {
 
 impl PackCache {
     pub fn new(bytes_max: usize) -> Self {
-        PackCache {
-            now: Time::default(),
-            next_expiry: Time::NEVER,
-            is_failing: false,
-            not_before: Time::default(),
-            bytes_max,
-            entries: BTreeMap::new(),
-            reads: BTreeMap::new(),
-            last_read: 0,
-            read_aheads: FxHashMap::default(),
-            readers: FxHashMap::default(),
-        }
+        PackCache { next_expiry: Time::NEVER, bytes_max, ..PackCache::default() }
     }
 
     #[inline]

@@ -52,7 +52,7 @@ enum DenseReadKind {
 }
 
 /// The blocks in a shard's memory, and the reads in progress.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Blocks {
     kept: BTreeMap<BlockKey, Buffer>,
     /// The kept blocks, oldest first, and when each expires.
@@ -76,21 +76,13 @@ impl Blocks {
     /// A cache of `bytes_max` bytes. Reads of as many bytes may be under way at once.
     pub fn new(bytes_max: usize) -> Self {
         Blocks {
-            kept: BTreeMap::new(),
-            order: VecDeque::new(),
-            kept_bytes: 0,
             kept_bytes_max: bytes_max,
             reads_max: bytes_max.div_ceil(DENSE_BLOCK_BYTES),
-            waiters: BTreeMap::new(),
-            queued: VecDeque::new(),
             sweeps: Sweeps::new(bytes_max),
-            reads: BTreeMap::new(),
-            last_read: 0,
+            ..Blocks::default()
         }
     }
-}
 
-impl Blocks {
     /// Drops the blocks whose time is up.
     #[inline]
     pub fn begin_turn(&mut self, now: Time) {

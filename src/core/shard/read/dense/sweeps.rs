@@ -25,7 +25,7 @@ pub(crate) struct SweepRead {
 }
 
 /// A shard's joint reads of scattered blocks (*sweeps*), and the blocks that wait to join one.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Sweeps {
     /// For each file, how many blocks' lists of runs are still being read.
     expected: BTreeMap<DenseFileKey, usize>,
@@ -58,18 +58,9 @@ fn name(of: &BlockOf) -> DenseFileKey {
 impl Sweeps {
     /// Starts without reads. At most `bytes_max` bytes of blocks will be read at the same time.
     pub fn new(bytes_max: usize) -> Sweeps {
-        Sweeps {
-            expected: BTreeMap::new(),
-            listed: Vec::new(),
-            listed_bytes: 0,
-            running: BTreeMap::new(),
-            last_sweep: 0,
-            bytes_max,
-        }
+        Sweeps { bytes_max, ..Sweeps::default() }
     }
-}
 
-impl Sweeps {
     /// Notes that a scattered block's list of runs will be read.
     pub fn expect(&mut self, of: &BlockOf) {
         *self.expected.entry(name(of)).or_default() += 1;

@@ -47,8 +47,7 @@ impl PartitionReader {
             };
             self.used_chunks = true;
             if scan == chunk.end {
-                let then = chunk.then;
-                self.pass(group, partition, scan, then);
+                self.pass(group, partition, scan, chunk.then);
                 continue;
             }
             let Some((entry, buffer_at)) = chunk.entry(scan, self.crc_before_damage.is_none())

@@ -88,9 +88,8 @@ impl RaftGroup {
                 let part = ResponseSlice::Bytes(checkpoint.slice(at as usize..end));
                 metrics.sent_bytes += part.len() as u64;
                 sending.sent_bytes += part.len() as u64;
-                let snapshot = sending.offer.until.index;
                 let of = PartOf::Checkpoint;
-                let head = PartHead { snapshot, of, at };
+                let head = PartHead { snapshot: sending.offer.until.index, of, at };
                 work.push(CatchUpWork::Part { to: *to, head, part });
                 sending.in_flight.push_back(SentPart { of, end: end as u64 });
                 sending.stage = match end == checkpoint.len() {
@@ -358,9 +357,8 @@ impl RaftGroup {
                 }
                 sending.sent_bytes += bytes as u64;
                 self.snapshots.metrics.sent_bytes += bytes as u64;
-                let snapshot = until.index;
                 let of = PartOf::Journal;
-                let head = PartHead { snapshot, of, at: last.end.0 - bytes as u64 };
+                let head = PartHead { snapshot: until.index, of, at: last.end.0 - bytes as u64 };
                 let part = ResponseSlice::Buffer { buffer: buffer?, start: 0, end: bytes };
                 Some(CatchUpWork::Part { to: node, head, part })
             }

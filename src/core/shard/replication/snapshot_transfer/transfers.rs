@@ -228,8 +228,7 @@ impl Snapshots {
             None => {
                 let start = Position(0);
                 let until = Chain::default();
-                let term = self.term;
-                let nothing = Offer { start, until, checkpoint_bytes: 0, term };
+                let nothing = Offer { start, until, checkpoint_bytes: 0, term: self.term };
                 let sending = Sending::new(stage, nothing, None, now);
                 self.members.insert(node, Sending { holds_until: reach.last.end, ..sending });
             }
@@ -263,8 +262,7 @@ impl Snapshots {
         if self.members.values().any(wants) {
             let start = start();
             let checkpoint_bytes = checkpoint.len() as u64;
-            let term = self.term;
-            let offer = Offer { start, until, checkpoint_bytes, term };
+            let offer = Offer { start, until, checkpoint_bytes, term: self.term };
             self.kept = Some(Kept { offer, checkpoint: checkpoint.clone() });
         }
     }

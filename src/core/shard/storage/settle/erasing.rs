@@ -66,7 +66,7 @@ pub(super) struct Eraser {
 
 /// The progress of removing old values from a Raft group's journal. It is only tracked if the group
 /// has a compacted partition with `max.compaction.lag.ms`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct JournalErasure {
     /// The segments before this journal position may be recycled files with old values, since they
     /// were made before `max.compaction.lag.ms` was set.
@@ -105,10 +105,7 @@ impl JournalErasure {
         JournalErasure {
             recycled_until: Position(if has_recycled { prepared * segment_bytes } else { 0 }),
             last_old_file: log.settled.manifest.files().keys().next_back().copied(),
-            until: Position(0),
-            decided_at: None,
-            compacted_sum: 0,
-            early_until: None,
+            ..JournalErasure::default()
         }
     }
 

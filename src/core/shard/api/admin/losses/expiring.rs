@@ -22,9 +22,8 @@ impl Admin<'_> {
         partition: &Partition,
         [before, after]: [RetentionRules; 2],
     ) -> Option<Figure> {
-        let catalog = &self.control.catalog;
         let clock = &self.read_barrier.clock;
-        let stored = Retained::of(log, partition, catalog)?;
+        let stored = Retained::of(log, partition, &self.control.catalog)?;
         let then = self.next_retention();
         let start_under = |rules: RetentionRules| {
             let ago = |ms| clock.expired_before(then, ms, &stored, rules);

@@ -170,9 +170,8 @@ impl SnapshotInstall {
         let discarded = in_progress_file.and_then(|in_progress_file| {
             Some(Discarded { index: discarded(in_progress_file)?, term: term_of(in_progress_file) })
         });
-        let leftovers = leftovers.to_vec();
         SnapshotInstall {
-            leftovers,
+            leftovers: leftovers.to_vec(),
             discarded,
             marked: in_progress_file.is_some(),
             ..SnapshotInstall::default()

@@ -250,11 +250,8 @@ impl Compactor {
         let last = context.group.log.settled.manifest.skip_files(more_output_files);
         let output_files =
             OutputFiles { bytes: output_bytes(context), last, room: output_room(context) };
-        Some(rewrites::propose(
-            context,
-            task.in_output_files(output_files, needs_bytes),
-            needs_bytes,
-        ))
+        let task = task.in_output_files(output_files, needs_bytes);
+        Some(rewrites::propose(context, task, needs_bytes))
     }
 }
 

@@ -150,8 +150,7 @@ impl Keeper {
     ) -> Option<Proposal> {
         checkpoint_if_it_frees(context, must_go, &notes);
         let SettleNotes { oldest, limit, settlers, .. } = notes;
-        let segment_bytes = context.config.segment_bytes;
-        let segment_end = Position((oldest.0 + 1).next_multiple_of(segment_bytes));
+        let segment_end = Position((oldest.0 + 1).next_multiple_of(context.config.segment_bytes));
         // The length of the journal without its oldest segment.
         let later_bytes = context.group.log.journal.bytes_between(segment_end, limit);
         let lacks_room = context.is_disk_full() || segment_end < self.no_room_until;
@@ -207,9 +206,8 @@ impl Keeper {
             None
         };
         if let Some(keeping) = keeping {
-            let stretch = keeping.stretch;
             self.choice.has_failed = false;
-            self.last_job = Some(LastJob { stretch, is_early, copy_began: None });
+            self.last_job = Some(LastJob { stretch: keeping.stretch, is_early, copy_began: None });
             return Some(keeping.propose(context, settlers, is_urgent));
         }
         self.last_job = Some(LastJob { stretch, is_early, copy_began: Some(context.now.time) });
