@@ -233,7 +233,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: hutong-secrets-05929982
+  name: hutong-secrets-2959e35a
   namespace: "hutong"
   labels:
     app.kubernetes.io/name: hutong
