@@ -13,7 +13,7 @@ use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_client::losses::losses;
 use hutong_client::settings::{Described, Of, SOURCE_START, alter, describe, value};
-use hutong_core::metadata::first_settings::instead;
+use hutong_core::metadata::settings::first_settings::instead;
 use hutong_protocol::model::words::nearest;
 
 #[derive(Debug, Args)]

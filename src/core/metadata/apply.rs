@@ -6,17 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::broker_config::BrokerConfig;
 use super::catalog::{Catalog, Topic};
 use super::command::{Command, Down, OWN_PRODUCER_IDS, PRODUCER_IDS_PER_BLOCK_MAX};
 use super::layout::Layout;
 use super::move_target::MoveTarget;
 use super::placement::{PartitionPlacement, place};
 use super::schemas::check_registry_shape;
-use super::setting::ConfigChange;
-use super::topic_config::TopicConfig;
 use super::trash::refusals::check_unlocked;
 use super::{Applied, CatalogError, legacy, name};
+use crate::metadata::settings::broker_config::BrokerConfig;
+use crate::metadata::settings::setting::ConfigChange;
+use crate::metadata::settings::topic_config::TopicConfig;
 use hutong_protocol::limits::{MOVES_MAX, PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;

@@ -15,9 +15,7 @@ use rustc_hash::FxHashMap;
 
 use super::access::Access;
 use super::assignments::Assignments;
-use super::broker_config::{BrokerConfig, ConsumerGroupConfig};
 use super::epochs::EpochFloor;
-use super::group_config::GroupConfigs;
 use super::group_counts::GroupCounts;
 use super::layout::Layout;
 use super::mirrored::Mirrored;
@@ -25,8 +23,10 @@ use super::moves::Moves;
 use super::name::collision_form;
 use super::placement::{PartitionPlacement, coordinator_of};
 use super::share_groups::ShareGroups;
-use super::topic_config::{ForAllTopics, TopicConfig};
 use super::trash::Trash;
+use crate::metadata::settings::broker_config::{BrokerConfig, ConsumerGroupConfig};
+use crate::metadata::settings::group_config::GroupConfigs;
+use crate::metadata::settings::topic_config::{ForAllTopics, TopicConfig};
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
 

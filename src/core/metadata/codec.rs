@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::setting::{LONG_VALUE_BYTES_MAX, SETTING_NAME_BYTES_MAX, SETTINGS_MAX};
+use crate::metadata::settings::setting::{
+    LONG_VALUE_BYTES_MAX, SETTING_NAME_BYTES_MAX, SETTINGS_MAX,
+};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
 
 /// Reads settings. Their names must be in strictly ascending order, so that equal settings have

@@ -17,10 +17,12 @@ use super::layout::Layout;
 use super::mirrored::FingerprintChange;
 use super::move_target::MoveTarget;
 use super::moves::MoveChange;
-use super::origins::FirstSettings;
-use super::setting::{LONG_VALUE_BYTES_MAX, SETTING_NAME_BYTES_MAX, SETTINGS_MAX};
 use super::share_groups::ShareChange;
 use super::trash::change::TrashChange;
+use crate::metadata::settings::origins::FirstSettings;
+use crate::metadata::settings::setting::{
+    LONG_VALUE_BYTES_MAX, SETTING_NAME_BYTES_MAX, SETTINGS_MAX,
+};
 use hutong_protocol::limits::{
     CONSUMER_GROUP_NAME_BYTES_MAX, MOVES_MAX, NODES_MAX, TOPIC_NAME_BYTES_MAX,
 };
@@ -29,7 +31,7 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 
-pub use super::setting::ConfigChange;
+pub use crate::metadata::settings::setting::ConfigChange;
 
 const FORMAT_VERSION: u8 = 1;
 

@@ -1,7 +1,7 @@
 //! The reasons for which the catalog refuses a command.
 
 use super::access::AccessFault;
-use super::setting::ConfigError;
+use crate::metadata::settings::setting::ConfigError;
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::refusal::{AdminRefusal, RefusalCode};
 

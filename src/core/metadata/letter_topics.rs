@@ -15,16 +15,16 @@ use std::rc::Rc;
 use super::catalog::{Catalog, Topic};
 use super::command::{Command, NewLetterTopic};
 use super::error::CatalogError;
-use super::setting::{
+use super::{Applied, name};
+use crate::metadata::settings::setting::{
     ConfigChange, ConfigError, ConfigKind, DescribedConfig, LONG_VALUE_BYTES_MAX, Rule, Setting,
     list_items, text,
 };
-use super::topic_config::TopicConfig;
-use super::topic_settings::{
+use crate::metadata::settings::topic_config::TopicConfig;
+use crate::metadata::settings::topic_settings::{
     CLEANUP_POLICY, DELETE, MAX_LAG_MS, MAX_MESSAGE_BYTES, MIN_LAG_MS, RETENTION_BYTES,
     RETENTION_MS, TAKES_LETTERS,
 };
-use super::{Applied, name};
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::letters::{

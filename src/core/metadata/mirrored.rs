@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::AccessFault;
 use super::error::CatalogError;
-use super::setting::SETTING_VALUE_BYTES_MAX;
+use crate::metadata::settings::setting::SETTING_VALUE_BYTES_MAX;
 use hutong_protocol::limits::{
     ACLS_PER_CHANGE_MAX, MIRROR_FINGERPRINTS_MAX, PROMOTED_TOPICS_MAX, TOPIC_NAME_BYTES_MAX,
 };

@@ -30,29 +30,11 @@
 //!   replicas and leaders over shards
 //! - `layout/groups`: the fixed rules by which a topic finds or creates its groups
 //! - `legacy/`: the rules by which commands of older levels are replayed
-//! - `setting`: the type of a setting. It checks the values that are set
-//! - `topic_settings`, `broker_config`: the tables of all settings of topics and of brokers
-//! - `broker_facts`: the broker settings that no command stores, such as the numbers of replicas
-//! - `transaction_config`: the settings of transactions
+//! - `settings/`: the settings of topics, groups and the cluster
 //! - `transaction_version`: the feature that selects their protocol
-//! - `balance_config`: the settings for balancing by load
-//! - `bucket_config`: the settings that concern a bucket
-//! - `topic_config`: the settings of one topic, parsed once
-//! - `retention_rules`: what the settings of a topic and of the cluster say about retention
-//! - `group_config`: the settings of single consumer groups
-//! - `share_config`, `share_groups`: the settings of share groups, and their subscriptions
+//! - `share_groups`: the subscriptions of share groups
 //! - `letter_topics`: the topics for dead letters, and those that the cluster makes by itself
-//! - `schema_settings`, `schemas`: the settings by which records are checked against schemas, and
-//!   the rules that protect the registry's topic
-//! - `without_effect`: Kafka's settings that are accepted but have no effect, and that the first
-//!   release didn't know
-//! - `asked`: translates clients' changes of settings into commands
-//! - `resets`: warns when the old request AlterConfigs resets settings that protect records
-//! - `other_names`: suggestions for an unknown setting's name
-//! - `first_settings`: the settings of the cluster that a node is started with
-//! - `origins`: where the values of broker settings come from
-//! - `node_options`: which value counts if nodes were started with a setting
-//! - `keeping`: which of two values of a setting deletes less
+//! - `schemas`: the rules that protect the registry's topic
 //! - `name`: Kafka's rules for topic names
 //! - `access/`: users, ACLs, quotas and their settings: the state, its changes, and their bytes
 //! - `mirrored`: the promoted topics, and which ACLs and quotas were copied
@@ -62,22 +44,14 @@
 
 pub mod access;
 mod apply;
-mod asked;
 mod assignments;
-mod balance_config;
-pub mod broker_config;
-mod broker_facts;
-mod bucket_config;
 mod catalog;
 mod codec;
 pub mod command;
 pub(crate) mod epochs;
 mod error;
 mod extract;
-pub mod first_settings;
-mod group_config;
 mod group_counts;
-mod keeping;
 pub mod layout;
 pub mod legacy;
 mod letter_topics;
@@ -85,58 +59,47 @@ mod mirrored;
 mod move_target;
 mod moves;
 pub mod name;
-mod node_options;
-mod origins;
-mod other_names;
 pub mod placement;
 mod promotion;
 pub(crate) mod relief;
-pub(crate) mod resets;
-pub(crate) mod retention_rules;
-pub mod schema_settings;
 mod schemas;
-pub mod setting;
-mod share_config;
+pub mod settings;
 mod share_groups;
 mod snapshot;
 mod spreading;
-pub mod topic_config;
-mod topic_settings;
-mod transaction_config;
 mod transaction_version;
 mod trash;
-mod without_effect;
 mod words;
 
 #[cfg(test)]
 mod tests;
 
-pub use asked::Requested;
 pub use assignments::Assignment;
-pub use balance_config::{BalanceConfig, BalanceMode};
-pub use broker_config::{BrokerConfig, ConsumerGroupConfig};
-pub use broker_facts::BrokerFacts;
-pub use bucket_config::{BucketConfig, Tiering};
 pub use catalog::{Catalog, Topic};
 pub use command::{Command, NewLetterTopic};
 pub use epochs::Terms;
 pub use error::CatalogError;
-pub use group_config::GroupConfigs;
 pub use layout::Layout;
 pub(crate) use letter_topics::Destination;
 pub use mirrored::FingerprintChange;
 pub use move_target::MoveTarget;
 pub use moves::{Handover, Move, MoveChange};
 pub use placement::PartitionPlacement;
-pub use setting::{ConfigChange, ConfigError, ConfigKind, ConfigSource, DescribedConfig};
-pub use share_config::{Reset, ShareConfig};
+pub use settings::asked::Requested;
+pub use settings::balance_config::{BalanceConfig, BalanceMode};
+pub use settings::broker_config::{BrokerConfig, ConsumerGroupConfig};
+pub use settings::broker_facts::BrokerFacts;
+pub use settings::bucket_config::{BucketConfig, Tiering};
+pub use settings::group_config::GroupConfigs;
+pub use settings::setting::{ConfigChange, ConfigError, ConfigKind, ConfigSource, DescribedConfig};
+pub use settings::share_config::{Reset, ShareConfig};
+pub use settings::topic_config::{Compaction, ForAllTopics, TopicConfig};
+pub use settings::topic_settings::default_of_all;
+pub use settings::transaction_config::TransactionConfig;
 pub use share_groups::{
     AlteredStart, ShareChange, ShareGroup, ShareGroups, ShareSubscription, StartOffset,
 };
 pub use spreading::Proposed;
-pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
-pub use topic_settings::default_of_all;
-pub use transaction_config::TransactionConfig;
 pub(crate) use trash::{EXPIRIES_PER_COMMAND_MAX, PurgeCause, Purged};
 pub use trash::{Expiry, Restoration, Trash, TrashChange, Trashed};
 

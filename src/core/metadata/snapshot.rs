@@ -88,18 +88,18 @@
 use std::rc::Rc;
 
 use super::access::Access;
-use super::broker_config::BrokerConfig;
 use super::catalog::{Catalog, Topic};
 use super::codec::{put_settings, read_settings};
 use super::epochs::EpochFloor;
-use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::mirrored::Mirrored;
 use super::placement::PartitionPlacement;
-use super::setting::ConfigError;
 use super::share_groups::ShareGroups;
-use super::topic_config::{ForAllTopics, TopicConfig};
 use super::{legacy, name};
+use crate::metadata::settings::broker_config::BrokerConfig;
+use crate::metadata::settings::group_config::GroupConfigs;
+use crate::metadata::settings::setting::ConfigError;
+use crate::metadata::settings::topic_config::{ForAllTopics, TopicConfig};
 use hutong_protocol::limits::{PARTITIONS_MAX, TOPIC_NAME_BYTES_MAX, TOPIC_PARTITIONS_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_list, put_text};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};

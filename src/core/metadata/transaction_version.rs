@@ -2,7 +2,7 @@
 
 use super::catalog::Catalog;
 use super::error::CatalogError;
-use super::transaction_config::VERSIONS;
+use crate::metadata::settings::transaction_config::VERSIONS;
 
 impl Catalog {
     /// The feature `transaction.version`.

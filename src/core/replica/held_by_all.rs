@@ -12,7 +12,7 @@ const AWAY_TICKS: usize = 10;
 /// The term and the index of a log's last entry. They are ordered as Raft compares logs.
 pub(super) type LogEnd = (Term, LogIndex);
 
-/// What a member knows of the entries that all members have had.
+/// A member's knowledge of the entries that all members have had.
 #[derive(Debug, Default)]
 pub(super) struct HeldByAll {
     /// The last committed entry that all members are known to have had on their disks, or 0.

@@ -57,7 +57,8 @@ impl Replica {
             && running().all(|node| self.matched(*node) >= committed);
         let members = voters.iter().chain(&self.members.learners);
         let held = members.map(|node| self.matched(*node)).fold(committed, LogIndex::min);
-        // Whoever hears the index must also have the entry that says which members it is about.
+        // A member that hears the index must also have the entry that says which members it is
+        // about.
         let held = if held >= self.promotable_from { held } else { LogIndex(0) };
         self.held.is_bare_majority = is_bare_majority;
         self.held.index = if is_bare_majority { LogIndex(0) } else { self.held.index.max(held) };

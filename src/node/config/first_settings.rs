@@ -4,8 +4,8 @@
 use std::ffi::OsString;
 
 use super::checks::ConfigError;
-pub use hutong_core::metadata::first_settings::{FirstSettings, instead};
-use hutong_core::metadata::first_settings::{check, cure, exists};
+pub use hutong_core::metadata::settings::first_settings::{FirstSettings, instead};
+use hutong_core::metadata::settings::first_settings::{check, cure, exists};
 use hutong_protocol::model::units;
 
 /// The start of a variable's name. The rest is the setting's name, with `_` for each dot.

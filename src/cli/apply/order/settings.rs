@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use crate::apply::file::Settings;
-use hutong_core::metadata::first_settings::decides_deletions;
+use hutong_core::metadata::settings::first_settings::decides_deletions;
 use hutong_core::metadata::{Compaction, TopicConfig};
 
 const POLICY: &str = "cleanup.policy";

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::{Access, AccessChange};
-use crate::metadata::setting::{
+use crate::metadata::settings::setting::{
     ConfigChange, ConfigError, ConfigSource, DescribedConfig, Rule, Setting, Value, boolean, text,
 };
 

@@ -2,7 +2,7 @@
 
 use super::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6};
 use crate::metadata::access::AccessChange;
-use crate::metadata::broker_config::RETENTION_HOLD;
+use crate::metadata::settings::broker_config::RETENTION_HOLD;
 use crate::metadata::{Catalog, CatalogError, Command, ConfigChange};
 use hutong_protocol::model::release::FeatureLevel;
 

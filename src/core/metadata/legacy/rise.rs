@@ -2,7 +2,7 @@
 //! `FeatureLevel::FLOOR`.
 
 use super::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6};
-use crate::metadata::topic_settings::{RETENTION_BYTES, RETENTION_MS};
+use crate::metadata::settings::topic_settings::{RETENTION_BYTES, RETENTION_MS};
 use crate::metadata::{Catalog, Topic};
 use hutong_protocol::model::release::FeatureLevel;
 

@@ -2,19 +2,21 @@
 //! command with any other setting was refused.
 
 use super::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5};
-use crate::metadata::balance_config::BALANCE_SETTINGS;
-use crate::metadata::broker_config::{
+use crate::metadata::settings::balance_config::BALANCE_SETTINGS;
+use crate::metadata::settings::broker_config::{
     BROKER_SETTINGS, DISK_SETTINGS, FETCH_SETTINGS, GROWTH_SETTINGS, HOLD_SETTINGS,
     PRODUCER_SETTINGS, REPLICA_SETTINGS,
 };
-use crate::metadata::bucket_config::{BUCKET_SETTINGS, TIERING_DEFAULTS, TIERING_SETTINGS};
-use crate::metadata::setting::Tables;
-use crate::metadata::topic_settings::{
+use crate::metadata::settings::bucket_config::{
+    BUCKET_SETTINGS, TIERING_DEFAULTS, TIERING_SETTINGS,
+};
+use crate::metadata::settings::setting::Tables;
+use crate::metadata::settings::topic_settings::{
     ALL_DEFAULT_SIZES, ALL_SIZES, FOR_ALL_TOPICS, OF_COMPACTION, OF_QUEUE_RETENTION,
     OF_QUEUES_AND_MIRRORS, TOPIC_SETTINGS,
 };
-use crate::metadata::transaction_config::TRANSACTION_SETTINGS;
-use crate::metadata::without_effect::{KEPT_LATER, KEPT_WITHOUT_EFFECT, OF_BROKERS};
+use crate::metadata::settings::transaction_config::TRANSACTION_SETTINGS;
+use crate::metadata::settings::without_effect::{KEPT_LATER, KEPT_WITHOUT_EFFECT, OF_BROKERS};
 use hutong_protocol::model::release::FeatureLevel;
 
 pub fn of_topics(level: FeatureLevel) -> Tables<'static> {

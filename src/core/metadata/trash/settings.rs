@@ -1,7 +1,7 @@
 //! The settings that decide whether a topic can be deleted, and how long that can be undone. The
 //! cluster's defaults for them have the same names.
 
-use crate::metadata::setting::{Setting, boolean, long};
+use crate::metadata::settings::setting::{Setting, boolean, long};
 
 pub(in crate::metadata) const TRASH_MS: &str = "hutong.trash.ms";
 pub(in crate::metadata) const DELETE_ENABLE: &str = "delete.topic.enable";

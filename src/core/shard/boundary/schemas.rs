@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-pub use crate::metadata::schema_settings::{CheckDepth, FieldCheck, RecordChecks};
+pub use crate::metadata::settings::schema_settings::{CheckDepth, FieldCheck, RecordChecks};
 use hutong_protocol::kafka::record_batch::BatchError;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId};
 

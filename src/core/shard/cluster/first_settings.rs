@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::metadata::first_settings::FirstSettings;
+use crate::metadata::settings::first_settings::FirstSettings;
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::Cluster;

@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use crate::metadata::retention_rules::RetentionRules;
+use crate::metadata::settings::retention_rules::RetentionRules;
 use crate::metadata::{Trashed, legacy};
 use crate::shard::boundary::ages::{AgeNotes, ClockJump, Spared};
 use crate::shard::log::retention::Retained;

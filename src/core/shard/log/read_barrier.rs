@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::metadata::Trashed;
-use crate::metadata::retention_rules::{Limit, RetentionRules};
+use crate::metadata::settings::retention_rules::{Limit, RetentionRules};
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::boundary::config::ShardConfig;

@@ -15,7 +15,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::metadata::retention_rules::{Limit, QueueProtection, RetentionRules};
+use crate::metadata::settings::retention_rules::{Limit, QueueProtection, RetentionRules};
 use crate::metadata::{Catalog, Topic};
 use crate::partition::Partition;
 use crate::partition::index::Retention;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::dense::Manifest;
 use crate::metadata::Catalog;
-use crate::metadata::retention_rules::RetentionRules;
+use crate::metadata::settings::retention_rules::RetentionRules;
 use crate::packs::PackList;
 use crate::partition::index::Retention;
 use crate::shard::log::checkpoint::Checkpoint;

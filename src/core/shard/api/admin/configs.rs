@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::metadata::access::{AccessChange, settings};
-use crate::metadata::setting::SETTING_NAME_BYTES_MAX;
+use crate::metadata::settings::setting::SETTING_NAME_BYTES_MAX;
 use crate::metadata::{
     BalanceConfig, BrokerFacts, Command, ConfigChange, ConfigKind, ConfigSource, DescribedConfig,
     Requested, Topic, TopicConfig, default_of_all,

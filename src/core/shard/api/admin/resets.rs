@@ -1,6 +1,6 @@
 //! AlterConfigs resets all settings that it doesn't name to their defaults. This module refuses
 //! such a request if the resets would delete stored records at once, would end compaction, or would
-//! allow a topic's deletion. `metadata/resets` finds the topics that are at risk.
+//! allow a topic's deletion. `metadata/settings/resets` finds the topics that are at risk.
 //!
 //! The request waits while the Raft groups of these topics are asked (`losses`). It is also refused
 //! if a group doesn't answer.
@@ -10,7 +10,7 @@
 
 use kafka_protocol::messages::AlterConfigsResponse;
 
-use crate::metadata::resets::Risk;
+use crate::metadata::settings::resets::Risk;
 use crate::metadata::{Command, Topic};
 use crate::shard::api::admin::losses::{Finding, LossesPurpose, Questions, Subject};
 use crate::shard::api::admin::{Admin, Response, text};

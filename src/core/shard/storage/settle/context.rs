@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use crate::dense::Class;
 use crate::metadata::Catalog;
-use crate::metadata::topic_config::{Compaction, TopicConfig};
+use crate::metadata::settings::topic_config::{Compaction, TopicConfig};
 use crate::shard::boundary::bucket::{BucketRequest, BucketState};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::{LogLevel, Output};

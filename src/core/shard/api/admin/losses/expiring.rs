@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::Figure;
-use crate::metadata::retention_rules::{Limit, RetentionRules};
+use crate::metadata::settings::retention_rules::{Limit, RetentionRules};
 use crate::metadata::{Catalog, Topic};
 use crate::partition::Partition;
 use crate::partition::index::Retention;

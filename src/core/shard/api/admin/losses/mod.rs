@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::metadata::retention_rules::RetentionRules;
+use crate::metadata::settings::retention_rules::RetentionRules;
 use crate::queues::QueueId;
 use crate::shard::api::admin::Admin;
 use crate::shard::api::admin::resets::Replacement;

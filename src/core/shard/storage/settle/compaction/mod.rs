@@ -11,7 +11,7 @@ use crate::dense::block::bytes_of;
 use crate::dense::jobs::outcomes::Outcomes;
 use crate::dense::jobs::rewrite::{OutputFiles, Round, Source};
 use crate::dense::{Block, Class, Cleaned};
-use crate::metadata::topic_config::Compaction;
+use crate::metadata::settings::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::shard::log::read_barrier::BarrierProof;
 use crate::shard::log::settled::Waits;

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::metadata::topic_config::Compaction;
+use crate::metadata::settings::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::wire::settled::{CleanedAsked, SettledAnswer, SettledQuestion};

@@ -7,7 +7,7 @@ use std::ops::Range;
 use rustc_hash::FxHashMap;
 
 use crate::dense::Manifest;
-use crate::metadata::topic_config::Compaction;
+use crate::metadata::settings::topic_config::Compaction;
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::log::entry::ControlItem;

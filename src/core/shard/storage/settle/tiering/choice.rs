@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 
 use crate::dense::Block;
-use crate::metadata::topic_config::TopicConfig;
+use crate::metadata::settings::topic_config::TopicConfig;
 use crate::partition::Partition;
 use crate::shard::storage::settle::ages::prune;
 use crate::shard::storage::settle::context::Context;

@@ -16,10 +16,10 @@ use super::setting::{DefaultValue, Rule, Setting, find};
 use super::topic_settings::{ONLY_DELETE, TAKES_LETTERS};
 
 /// Kafka hides this setting when a client asks for all settings.
-pub(super) const HIDDEN: &str = "internal.segment.bytes";
+pub(crate) const HIDDEN: &str = "internal.segment.bytes";
 
 /// The topic settings without effect that clusters store from feature level 2 on.
-pub(super) const KEPT_WITHOUT_EFFECT: &[Setting] = &[
+pub(crate) const KEPT_WITHOUT_EFFECT: &[Setting] = &[
     COMPRESSION,
     GZIP_LEVEL,
     LZ4_LEVEL,
@@ -35,7 +35,7 @@ pub(super) const KEPT_WITHOUT_EFFECT: &[Setting] = &[
 ];
 
 /// The topic settings without effect that clusters store from feature level 3 on.
-pub(super) const KEPT_LATER: &[Setting] = &[
+pub(crate) const KEPT_LATER: &[Setting] = &[
     DECOMPRESSED_MAX,
     number("remote.copy.lag.ms", Long, 0, -1..=i64::MAX, PACKED),
     number("remote.copy.lag.bytes", Long, -1, -1..=i64::MAX, PACKED),
@@ -85,7 +85,7 @@ const PACKED: &str = "Accepted for compatibility, without effect: see hutong.buc
 
 /// The broker settings without effect: those that Kafka can change at runtime, and those of its
 /// transaction coordinator. They have no defaults here, so only those that are set are described.
-pub(super) const OF_BROKERS: &[Setting] = &[
+pub(crate) const OF_BROKERS: &[Setting] = &[
     COMPRESSION,
     GZIP_LEVEL,
     LZ4_LEVEL,
@@ -168,7 +168,7 @@ const COMPRESSION_TYPE: &str = "compression.type";
 const COMPRESSION_TYPES: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
 
 /// The broker setting with this name, if it is one without effect.
-pub(super) fn of_brokers(name: &str) -> Option<Setting> {
+pub(crate) fn of_brokers(name: &str) -> Option<Setting> {
     find(&[OF_BROKERS], name).ok().copied()
 }
 

@@ -4,7 +4,8 @@
 use super::setting::{ConfigKind, DescribedConfig, Rule, Setting, find, text};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 
-/// The facts about a broker that [`BrokerConfig::describe`](super::BrokerConfig::describe) needs.
+/// The facts about a broker that
+/// [`BrokerConfig::describe`](crate::metadata::BrokerConfig::describe) needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BrokerFacts {
     /// The broker's id, as clients know it.
@@ -23,7 +24,7 @@ pub struct BrokerFacts {
     /// settings don't say.
     pub has_exact_factors: bool,
     /// The balancer's mode, if the cluster's settings name none.
-    pub balance: super::BalanceMode,
+    pub balance: crate::metadata::BalanceMode,
     /// The rack of the broker's node. It is empty if there is none.
     pub rack: String,
     /// How long an idle connection stays open, unless that is for ever.
@@ -89,13 +90,13 @@ const fn flag(name: &'static str, value: &'static str, documentation: &'static s
 }
 
 /// Whether a broker describes a setting of this name without storing it.
-pub(super) fn is_fact(name: &str) -> bool {
+pub(crate) fn is_fact(name: &str) -> bool {
     find(&[FACTS], name).is_ok()
 }
 
 impl BrokerFacts {
     /// The settings that no command stores. `retention_ms` is `log.retention.ms`.
-    pub(super) fn describe(&self, retention_ms: i64) -> impl Iterator<Item = DescribedConfig> {
+    pub(crate) fn describe(&self, retention_ms: i64) -> impl Iterator<Item = DescribedConfig> {
         let has_value = |fact: &&Setting| fact.name != RACK || !self.rack.is_empty();
         FACTS.iter().filter(has_value).map(move |fact| {
             let described = fact.describe(None);

@@ -1,7 +1,7 @@
 //! The settings of topics and of the cluster for tiered storage and automatic backups. They take
 //! effect on nodes that have a bucket.
 
-use crate::metadata::setting::{Rule, Setting, Value, boolean, int, long};
+use crate::metadata::settings::setting::{Rule, Setting, Value, boolean, int, long};
 
 const ENABLE: &str = "remote.storage.enable";
 const COPY_DISABLE: &str = "remote.log.copy.disable";
@@ -18,7 +18,7 @@ const FETCH_WAIT_MS: &str = "remote.fetch.max.wait.ms";
 const DAY_MS: i64 = 86_400_000;
 
 /// The topic settings for tiered storage.
-pub(super) const TIERING_SETTINGS: &[Setting] = &[
+pub(crate) const TIERING_SETTINGS: &[Setting] = &[
     boolean(ENABLE, false).about(
         "Whether settled records are copied to the bucket that --bucket names. A compacted topic \
          stays on the disks.",
@@ -40,14 +40,14 @@ pub(super) const TIERING_SETTINGS: &[Setting] = &[
 ];
 
 /// The cluster's defaults for the first three of [`TIERING_SETTINGS`], in the same order.
-pub(super) const TIERING_DEFAULTS: &[Setting] = &[
+pub(crate) const TIERING_DEFAULTS: &[Setting] = &[
     Setting { name: "hutong.remote.storage.enable", ..TIERING_SETTINGS[0] },
     Setting { name: "log.local.retention.ms", ..TIERING_SETTINGS[1] },
     Setting { name: "log.local.retention.bytes", ..TIERING_SETTINGS[2] },
 ];
 
 /// The cluster's settings for the bucket that aren't defaults of topic settings.
-pub(super) const BUCKET_SETTINGS: &[Setting] = &[
+pub(crate) const BUCKET_SETTINGS: &[Setting] = &[
     int(PACK_MS, BucketConfig::DEFAULT.pack_ms, 1).about(
         "How long settled records wait for a full pack. A partition with less than 256 KiB waits \
          144 times as long.",
@@ -83,7 +83,7 @@ pub struct Tiering {
 
 impl Tiering {
     /// Applies a topic setting, if it is one for tiered storage.
-    pub(super) fn set(&mut self, name: &str, value: Value<'_>) {
+    pub(crate) fn set(&mut self, name: &str, value: Value<'_>) {
         match (name, value) {
             (ENABLE, Value::Boolean(is_on)) => self.is_on = is_on,
             (COPY_DISABLE, Value::Boolean(is_on)) => self.is_copy_disabled = is_on,
@@ -122,7 +122,7 @@ impl BucketConfig {
     };
 
     /// Applies a setting of the cluster, if it concerns the bucket.
-    pub(super) fn set(&mut self, name: &str, value: Value<'_>) {
+    pub(crate) fn set(&mut self, name: &str, value: Value<'_>) {
         match (name, value) {
             (PACK_MS, Value::Number(ms)) => self.pack_ms = ms,
             (ERASE_MS, Value::Number(ms)) => self.erase_ms = ms,

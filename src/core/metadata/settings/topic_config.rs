@@ -19,9 +19,9 @@ use super::topic_settings::{
     RETENTION_QUEUES, SEGMENT_BYTES, SEGMENT_MS, TAKES_LETTERS, TIMESTAMP_AFTER_MAX_MS,
     TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS, TIMESTAMP_TYPE, TOPIC_SETTINGS,
 };
-use super::trash::settings::{DELETE_ENABLE, TRASH_MS, TRASH_MS_DEFAULT, TRASH_SETTINGS};
 use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
-use crate::metadata::bucket_config::Tiering;
+use crate::metadata::settings::bucket_config::Tiering;
+use crate::metadata::trash::settings::{DELETE_ENABLE, TRASH_MS, TRASH_MS_DEFAULT, TRASH_SETTINGS};
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::position::Offset;
@@ -43,7 +43,7 @@ impl ForAllTopics<'_> {
         ForAllTopics { level: FeatureLevel::NEWEST, defaults: &BTreeMap::new() };
 
     /// Refuses a topic's own settings if `min.compaction.lag.ms` is above `max.compaction.lag.ms`.
-    pub(super) fn check_lags(&self, own: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+    pub(crate) fn check_lags(&self, own: &BTreeMap<String, String>) -> Result<(), ConfigError> {
         match (self.parsed::<i64>(own, MIN_LAG_MS), self.parsed::<i64>(own, MAX_LAG_MS)) {
             (Some(min), Some(max)) if min > max => Err(ConfigError(format!(
                 "{MIN_LAG_MS} ({min}) must not be more than {MAX_LAG_MS} ({max})"
@@ -289,7 +289,7 @@ impl TopicConfig {
         // Removing `hutong.mirror.source` promotes a mirror's copy, which can't be undone. So keep
         // the setting if a request merely leaves it out.
         if let Some(source) = self.mirror_source()
-            && super::legacy::keeps_mirror_source(all.level)
+            && crate::metadata::legacy::keeps_mirror_source(all.level)
             && changes.iter().all(|(name, _)| name != MIRROR_SOURCE)
         {
             raw.insert(MIRROR_SOURCE.to_owned(), source.clone());

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::codec::put_settings;
 use super::keeping::Keeping;
 use super::setting::{ConfigChange, Setting};
+use crate::metadata::codec::put_settings;
 use hutong_protocol::model::codec::put_list;
 use hutong_protocol::model::ids::NodeId;
 
@@ -14,7 +14,7 @@ pub type FirstSettings = BTreeMap<String, String>;
 
 /// The origin of a broker setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SettingOrigin {
+pub(crate) enum SettingOrigin {
     Command,
     Options,
     /// The value was set below feature level 6, or by the options of a cluster that was backed up.
@@ -22,26 +22,26 @@ pub(super) enum SettingOrigin {
 }
 
 /// The names of the known origins in an encoded catalog.
-pub(super) const COMMAND: &str = "command";
-pub(super) const OPTIONS: &str = "options";
+pub(crate) const COMMAND: &str = "command";
+pub(crate) const OPTIONS: &str = "options";
 
 /// The origins of the values in `BrokerConfig::raw`, and the options of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Origins {
     /// The origin of each setting that has a value. It never contains [`SettingOrigin::Unknown`].
-    pub(super) known: BTreeMap<String, SettingOrigin>,
+    pub(crate) known: BTreeMap<String, SettingOrigin>,
     /// The options of each node. A node without options has no entry.
-    pub(super) options: BTreeMap<NodeId, FirstSettings>,
+    pub(crate) options: BTreeMap<NodeId, FirstSettings>,
 }
 
 impl Origins {
     /// The origin of a setting's value. It is unknown if the setting has none.
-    pub(super) fn of(&self, name: &str) -> SettingOrigin {
+    pub(crate) fn of(&self, name: &str) -> SettingOrigin {
         self.known.get(name).copied().unwrap_or(SettingOrigin::Unknown)
     }
 
     /// Notes who has made these changes.
-    pub(super) fn note(&mut self, changes: &[(String, ConfigChange)], origin: SettingOrigin) {
+    pub(crate) fn note(&mut self, changes: &[(String, ConfigChange)], origin: SettingOrigin) {
         for (name, change) in changes {
             match change {
                 ConfigChange::Delete => self.known.remove(name),
@@ -51,17 +51,17 @@ impl Origins {
     }
 
     /// Forgets the origins of the settings that have no value any more.
-    pub(super) fn limit_to(&mut self, values: &BTreeMap<String, String>) {
+    pub(crate) fn limit_to(&mut self, values: &BTreeMap<String, String>) {
         self.known.retain(|name, _| values.contains_key(name));
     }
 
     /// Whether these are the options that a node has last reported.
-    pub(super) fn has_options(&self, node: NodeId, options: &FirstSettings) -> bool {
+    pub(crate) fn has_options(&self, node: NodeId, options: &FirstSettings) -> bool {
         self.options.get(&node).map_or(options.is_empty(), |told| told == options)
     }
 
     /// The nodes that have an option for a setting, each with its value.
-    pub(super) fn given(&self, setting: &Setting) -> BTreeMap<NodeId, String> {
+    pub(crate) fn given(&self, setting: &Setting) -> BTreeMap<NodeId, String> {
         let given = self.options.iter().filter_map(|(node, options)| {
             Some((*node, setting.stored(options.get(setting.name)?)))
         });
@@ -69,7 +69,7 @@ impl Origins {
     }
 
     /// The value that the nodes with an option for a setting ask for. `None` if no node has one.
-    pub(super) fn asked(&self, setting: &Setting, present: Option<&String>) -> Option<String> {
+    pub(crate) fn asked(&self, setting: &Setting, present: Option<&String>) -> Option<String> {
         let given = Vec::from_iter(self.given(setting).into_values());
         match Keeping::of(setting.name) {
             Some(keeping) => given.into_iter().reduce(|one, other| keeping.more(&one, &other)),
@@ -77,11 +77,11 @@ impl Origins {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.known.is_empty() && self.options.is_empty()
     }
 
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let known = self.known.iter().map(|(name, origin)| {
             (
                 name.clone(),

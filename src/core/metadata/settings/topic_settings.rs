@@ -3,72 +3,72 @@
 //! Some of Kafka's settings have no meaning here. They are checked like in Kafka and then ignored,
 //! so that tools which set them work. Their documentation says so.
 
-use super::legacy;
 use super::schema_settings::SCHEMA_SETTINGS;
 use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables, boolean, int, long, text};
 use super::topic_config::Compaction;
-use super::trash::settings::{DELETE_ENABLE, TRASH_MS, TRASH_SETTINGS};
 use super::without_effect::{KEPT_LATER, KEPT_WITHOUT_EFFECT};
-use crate::metadata::bucket_config::{TIERING_DEFAULTS, TIERING_SETTINGS};
+use crate::metadata::legacy;
+use crate::metadata::settings::bucket_config::{TIERING_DEFAULTS, TIERING_SETTINGS};
+use crate::metadata::trash::settings::{DELETE_ENABLE, TRASH_MS, TRASH_SETTINGS};
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
 use hutong_protocol::model::letters::{GROUP, OVERRIDES, SOURCES};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::{MIRROR_EPOCH, MIRROR_SOURCE, MIRRORED_DEFAULTS};
 
-pub(super) const RETENTION_MS: &str = "retention.ms";
-pub(super) const RETENTION_BYTES: &str = "retention.bytes";
-pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
-pub(super) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
-pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-pub(super) const TIMESTAMP_BEFORE_MAX_MS: &str = "message.timestamp.before.max.ms";
-pub(super) const TIMESTAMP_AFTER_MAX_MS: &str = "message.timestamp.after.max.ms";
-pub(super) const ACKS_ONE: &str = "hutong.acks.one";
-pub(super) const ACKS_ALL: &str = "hutong.acks.all";
-pub(super) const CHECK_COMPRESSED: &str = "hutong.check.compressed";
-pub(super) const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
-pub(super) const DELETE_RETENTION_MS: &str = "delete.retention.ms";
-pub(super) const MIN_LAG_MS: &str = "min.compaction.lag.ms";
-pub(super) const MAX_LAG_MS: &str = "max.compaction.lag.ms";
-pub(super) const SEGMENT_MS: &str = "segment.ms";
-pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
-pub(super) const DELAY_MS: &str = "hutong.delay.ms";
-pub(super) const DELAY_MAX_MS: &str = "hutong.delay.max.ms";
-pub(super) const PRIORITIES: &str = "hutong.priorities";
-pub(super) const RETENTION_QUEUES: &str = "hutong.retention.queues";
-pub(super) const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
+pub(crate) const RETENTION_MS: &str = "retention.ms";
+pub(crate) const RETENTION_BYTES: &str = "retention.bytes";
+pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
+pub(crate) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+pub(crate) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+pub(crate) const TIMESTAMP_BEFORE_MAX_MS: &str = "message.timestamp.before.max.ms";
+pub(crate) const TIMESTAMP_AFTER_MAX_MS: &str = "message.timestamp.after.max.ms";
+pub(crate) const ACKS_ONE: &str = "hutong.acks.one";
+pub(crate) const ACKS_ALL: &str = "hutong.acks.all";
+pub(crate) const CHECK_COMPRESSED: &str = "hutong.check.compressed";
+pub(crate) const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
+pub(crate) const DELETE_RETENTION_MS: &str = "delete.retention.ms";
+pub(crate) const MIN_LAG_MS: &str = "min.compaction.lag.ms";
+pub(crate) const MAX_LAG_MS: &str = "max.compaction.lag.ms";
+pub(crate) const SEGMENT_MS: &str = "segment.ms";
+pub(crate) const SEGMENT_BYTES: &str = "segment.bytes";
+pub(crate) const DELAY_MS: &str = "hutong.delay.ms";
+pub(crate) const DELAY_MAX_MS: &str = "hutong.delay.max.ms";
+pub(crate) const PRIORITIES: &str = "hutong.priorities";
+pub(crate) const RETENTION_QUEUES: &str = "hutong.retention.queues";
+pub(crate) const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
 /// The items of [`CLEANUP_POLICY`].
-pub(super) const COMPACT: &str = "compact";
-pub(super) const DELETE: &str = "delete";
+pub(crate) const COMPACT: &str = "compact";
+pub(crate) const DELETE: &str = "delete";
 
 /// The default of [`RETENTION_QUEUES`].
-pub(super) const AUTO: &str = "auto";
+pub(crate) const AUTO: &str = "auto";
 
 /// The value of [`TIMESTAMP_TYPE`] for timestamps from the broker's clock.
-pub(super) const LOG_APPEND_TIME: &str = "LogAppendTime";
+pub(crate) const LOG_APPEND_TIME: &str = "LogAppendTime";
 
 /// The default of [`RETENTION_MS`], which is a week.
-pub(super) const RETENTION_MS_DEFAULT: i64 = 604_800_000;
+pub(crate) const RETENTION_MS_DEFAULT: i64 = 604_800_000;
 
 /// The default of [`TIMESTAMP_AFTER_MAX_MS`], which is an hour.
-pub(super) const TIMESTAMP_AFTER_MAX_MS_DEFAULT: i64 = 3_600_000;
+pub(crate) const TIMESTAMP_AFTER_MAX_MS_DEFAULT: i64 = 3_600_000;
 
 /// The names of `AckLevel::WITH_RESPONSE`. A test compares them.
 const LEVELS: &[&str] = &["received", "flushed", "replicated", "durable"];
 
 /// The settings that topics can have at this feature level.
-pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
+pub(crate) fn at(level: FeatureLevel) -> Tables<'static> {
     if level < FeatureLevel::FLOOR { legacy::settings::of_topics(level) } else { described(level) }
 }
 
 /// The tables with the defaults and documentation that clients are shown at this feature level.
-pub(super) fn described(level: FeatureLevel) -> Tables<'static> {
+pub(crate) fn described(level: FeatureLevel) -> Tables<'static> {
     if level >= FeatureLevel::PROMOTED_EPOCHS { TABLES } else { &TABLES[1..] }
 }
 
 /// The tables of topic settings. The first table that has a setting counts. The table at index 0
 /// needs [`FeatureLevel::PROMOTED_EPOCHS`].
-pub(super) const TABLES: Tables<'static> = &[
+pub(crate) const TABLES: Tables<'static> = &[
     OF_MIRRORED_EPOCHS,
     WITH_SAFE_DEFAULTS,
     OF_MIRRORED_DEFAULTS,
@@ -102,7 +102,7 @@ const WITH_SAFE_DEFAULTS: &[Setting] = &[
 ];
 
 /// The defaults that a mirror brings from its source.
-pub(super) const OF_MIRRORED_DEFAULTS: &[Setting] = &[
+pub(crate) const OF_MIRRORED_DEFAULTS: &[Setting] = &[
     long(MIRRORED_DEFAULTS[0].1, -2, -2).about(
         "The retention.ms that the topic inherits; -2 takes the cluster's. A mirror sets it if its \
          source has another default.",
@@ -114,13 +114,13 @@ pub(super) const OF_MIRRORED_DEFAULTS: &[Setting] = &[
 ];
 
 /// The setting in which a mirror notes the leader epochs that a promotion must get above.
-pub(super) const OF_MIRRORED_EPOCHS: &[Setting] = &[int(MIRROR_EPOCH, 0, 0).about(
+pub(crate) const OF_MIRRORED_EPOCHS: &[Setting] = &[int(MIRROR_EPOCH, 0, 0).about(
     "A leader epoch that this copy or its source has reached. A mirror sets it if that is high. \
      The promotion gives the topic higher epochs, and removes the setting.",
 )];
 
 /// The settings in which the cluster stores its own state about a dead-letter topic.
-pub(super) const OF_LETTER_TOPICS: &[Setting] = &[
+pub(crate) const OF_LETTER_TOPICS: &[Setting] = &[
     text(GROUP, "", Rule::Long).about(
         "The share group for whose dead letters the cluster has made this topic. The cluster sets \
          it.",
@@ -137,19 +137,19 @@ pub(super) const OF_LETTER_TOPICS: &[Setting] = &[
 
 /// `retention.bytes` and `max.message.bytes` with Kafka's full ranges, which are wider than the
 /// first feature levels can store.
-pub(super) const ALL_SIZES: &[Setting] = &[
+pub(crate) const ALL_SIZES: &[Setting] = &[
     Setting { rule: Rule::Number { min: i64::MIN, max: i64::MAX }, ..RETENTION_BYTES_SETTING },
     Setting { rule: Rule::Number { min: 0, max: i32::MAX as i64 }, ..MAX_MESSAGE_BYTES_SETTING },
 ];
 
 /// The brokers' defaults for the sizes in [`ALL_SIZES`], with the same ranges.
-pub(super) const ALL_DEFAULT_SIZES: &[Setting] = &[
+pub(crate) const ALL_DEFAULT_SIZES: &[Setting] = &[
     Setting { name: "log.retention.bytes", ..ALL_SIZES[0] },
     Setting { name: "message.max.bytes", ..ALL_SIZES[1] },
 ];
 
 /// The settings of queues and mirrors.
-pub(super) const OF_QUEUES_AND_MIRRORS: &[Setting] = &[
+pub(crate) const OF_QUEUES_AND_MIRRORS: &[Setting] = &[
     long(DELAY_MS, 0, 0).about(
         "How old a record must be before any consumer gets it, in milliseconds. It is added to \
          retention.ms.",
@@ -174,7 +174,7 @@ pub(super) const OF_QUEUES_AND_MIRRORS: &[Setting] = &[
     ),
 ];
 
-pub(super) const OF_QUEUE_RETENTION: &[Setting] =
+pub(crate) const OF_QUEUE_RETENTION: &[Setting] =
     &[text(RETENTION_QUEUES, "ignore", Rule::OneOf(&["ignore", "wait", "follow"])).about(
         "With wait, retention only deletes records that all share groups of the topic have \
          finished. With follow, it deletes these at once, however young they are. Both keep all \
@@ -183,7 +183,7 @@ pub(super) const OF_QUEUE_RETENTION: &[Setting] =
 
 /// The settings of compaction. The first feature level accepts them without effect, or with fewer
 /// values. Each value that it accepts must stay valid, because topics may have it already.
-pub(super) const OF_COMPACTION: &[Setting] = &[
+pub(crate) const OF_COMPACTION: &[Setting] = &[
     CLEANUP_POLICY_SETTING,
     DIRTY_RATIO_SETTING,
     DELETE_RETENTION_SETTING,
@@ -194,7 +194,7 @@ pub(super) const OF_COMPACTION: &[Setting] = &[
 ];
 
 /// The values of [`CLEANUP_POLICY`] at the first feature level.
-pub(super) const ONLY_DELETE: Rule = Rule::Only {
+pub(crate) const ONLY_DELETE: Rule = Rule::Only {
     value: DELETE,
     why: "Compaction needs level 2 of the cluster: raise it with 'hutong cluster upgrade'",
 };
@@ -270,7 +270,7 @@ const TIMESTAMP_AFTER_SETTING: Setting =
     );
 
 /// Broker settings that are the defaults of topic settings.
-pub(super) const FOR_ALL_TOPICS: &[Setting] = &[
+pub(crate) const FOR_ALL_TOPICS: &[Setting] = &[
     Setting { name: "log.retention.ms", ..RETENTION_MS_SETTING },
     Setting { name: "log.retention.bytes", ..RETENTION_BYTES_SETTING },
     Setting { name: "message.max.bytes", ..MAX_MESSAGE_BYTES_SETTING },
@@ -291,7 +291,7 @@ pub(super) const FOR_ALL_TOPICS: &[Setting] = &[
 ];
 
 /// The topic setting for which the broker setting `name` is the default, if there is one.
-pub(super) fn stands_for(name: &str) -> Option<&'static str> {
+pub(crate) fn stands_for(name: &str) -> Option<&'static str> {
     Some(match name {
         "log.retention.ms" => RETENTION_MS,
         "log.retention.bytes" => RETENTION_BYTES,
@@ -322,7 +322,7 @@ pub fn default_of_all(topic_setting: &str) -> Option<&'static str> {
 }
 
 /// The topic settings that every release knows, in the order in which DescribeConfigs lists them.
-pub(super) const TOPIC_SETTINGS: &[Setting] = &[
+pub(crate) const TOPIC_SETTINGS: &[Setting] = &[
     RETENTION_MS_SETTING,
     RETENTION_BYTES_SETTING,
     MAX_MESSAGE_BYTES_SETTING,

@@ -90,7 +90,7 @@ pub struct DescribedConfig {
 
 impl DescribedConfig {
     /// Adds a value that applies in place of the default, unless a command has set another one.
-    pub(super) fn put_above_default(&mut self, source: ConfigSource, value: String) {
+    pub(crate) fn put_above_default(&mut self, source: ConfigSource, value: String) {
         if !self.default {
             return self.below.insert(0, (source, value));
         }
@@ -111,7 +111,7 @@ pub struct ConfigError(pub String);
 
 /// The values that a setting allows.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Rule {
+pub(crate) enum Rule {
     /// `true` or `false`, in any case.
     Boolean,
     /// A whole number from `min` to `max`.
@@ -138,7 +138,7 @@ pub(super) enum Rule {
 
 /// A parsed value that the setting allows.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Value<'a> {
+pub(crate) enum Value<'a> {
     Boolean(bool),
     Number(i64),
     Text(&'a str),
@@ -146,40 +146,40 @@ pub(super) enum Value<'a> {
 
 /// A default, either as text or as a number.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum DefaultValue {
+pub(crate) enum DefaultValue {
     Text(&'static str),
     Number(i64),
 }
 
 /// One row of a table of settings.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Setting {
-    pub(super) name: &'static str,
-    pub(super) kind: ConfigKind,
-    pub(super) default: DefaultValue,
-    pub(super) rule: Rule,
-    pub(super) documentation: &'static str,
+pub(crate) struct Setting {
+    pub(crate) name: &'static str,
+    pub(crate) kind: ConfigKind,
+    pub(crate) default: DefaultValue,
+    pub(crate) rule: Rule,
+    pub(crate) documentation: &'static str,
 }
 
 /// Makes a setting whose default is a text. [`Setting::about`] must add its documentation.
-pub(super) const fn text(name: &'static str, default: &'static str, rule: Rule) -> Setting {
+pub(crate) const fn text(name: &'static str, default: &'static str, rule: Rule) -> Setting {
     let default = DefaultValue::Text(default);
     Setting { name, kind: ConfigKind::String, default, rule, documentation: "" }
 }
 
-pub(super) const fn boolean(name: &'static str, default: bool) -> Setting {
+pub(crate) const fn boolean(name: &'static str, default: bool) -> Setting {
     let default = if default { "true" } else { "false" };
     Setting { kind: ConfigKind::Boolean, ..text(name, default, Rule::Boolean) }
 }
 
 /// A number of 32 bits, from `min` up.
-pub(super) const fn int(name: &'static str, default: i64, min: i64) -> Setting {
+pub(crate) const fn int(name: &'static str, default: i64, min: i64) -> Setting {
     let rule = Rule::Number { min, max: i32::MAX as i64 };
     Setting { kind: ConfigKind::Int, rule, ..long(name, default, min) }
 }
 
 /// A number of 64 bits, from `min` up.
-pub(super) const fn long(name: &'static str, default: i64, min: i64) -> Setting {
+pub(crate) const fn long(name: &'static str, default: i64, min: i64) -> Setting {
     let default = DefaultValue::Number(default);
     let rule = Rule::Number { min, max: i64::MAX };
     Setting { name, kind: ConfigKind::Long, default, rule, documentation: "" }
@@ -187,17 +187,17 @@ pub(super) const fn long(name: &'static str, default: i64, min: i64) -> Setting 
 
 impl Setting {
     /// The setting with this documentation.
-    pub(super) const fn about(self, documentation: &'static str) -> Setting {
+    pub(crate) const fn about(self, documentation: &'static str) -> Setting {
         Setting { documentation, ..self }
     }
 
     /// Whether the setting has any effect.
-    pub(super) fn has_effect(&self) -> bool {
+    pub(crate) fn has_effect(&self) -> bool {
         !self.documentation.starts_with(WITHOUT_EFFECT)
     }
 
     /// The default, as text.
-    pub(super) fn default_text(&self) -> Cow<'static, str> {
+    pub(crate) fn default_text(&self) -> Cow<'static, str> {
         match self.default {
             DefaultValue::Text(text) => Cow::Borrowed(text),
             DefaultValue::Number(number) => Cow::Owned(number.to_string()),
@@ -205,7 +205,7 @@ impl Setting {
     }
 
     /// Parses a value. The error says why it isn't allowed.
-    pub(super) fn parse<'a>(&self, text: &'a str) -> Result<Value<'a>, ConfigError> {
+    pub(crate) fn parse<'a>(&self, text: &'a str) -> Result<Value<'a>, ConfigError> {
         let max = match self.rule {
             Rule::Long => LONG_VALUE_BYTES_MAX,
             _ => SETTING_VALUE_BYTES_MAX,
@@ -227,7 +227,7 @@ impl Setting {
 
     /// An allowed value as it is stored and described. A list of choices loses its spaces and
     /// repetitions, because clients compare it as text.
-    pub(super) fn stored(&self, text: &str) -> String {
+    pub(crate) fn stored(&self, text: &str) -> String {
         if !matches!(self.rule, Rule::ListOf(_)) {
             return text.trim().to_owned();
         }
@@ -236,7 +236,7 @@ impl Setting {
     }
 
     /// Returns the setting with its current value.
-    pub(super) fn describe(&self, value: Option<&String>) -> DescribedConfig {
+    pub(crate) fn describe(&self, value: Option<&String>) -> DescribedConfig {
         let source = if value.is_some() { ConfigSource::Dynamic } else { ConfigSource::Default };
         let default = self.default_text().into_owned();
         let below = value.map(|_| (ConfigSource::Default, default.clone()));
@@ -323,10 +323,10 @@ fn is_kafka_version(text: &str) -> bool {
 }
 
 /// Tables of settings. If several have a setting of the same name, the first one counts.
-pub(super) type Tables<'a> = &'a [&'a [Setting]];
+pub(crate) type Tables<'a> = &'a [&'a [Setting]];
 
 /// Finds the setting with this name.
-pub(super) fn find<'a>(tables: Tables<'a>, name: &str) -> Result<&'a Setting, ConfigError> {
+pub(crate) fn find<'a>(tables: Tables<'a>, name: &str) -> Result<&'a Setting, ConfigError> {
     let mut settings = tables.iter().copied().flatten();
     settings.find(|setting| setting.name == name).ok_or_else(|| {
         let name: String = name.chars().take(SETTING_NAME_BYTES_MAX).collect();
@@ -338,7 +338,7 @@ pub(super) fn find<'a>(tables: Tables<'a>, name: &str) -> Result<&'a Setting, Co
 ///
 /// It refuses unknown and read-only settings, a setting that is named twice, and `Append` or
 /// `Subtract` for a setting that isn't a list.
-pub(super) fn change_settings(
+pub(crate) fn change_settings(
     tables: Tables<'_>,
     current: &BTreeMap<String, String>,
     changes: &[(String, ConfigChange)],
@@ -399,7 +399,7 @@ fn change_one(
 }
 
 /// The items of a list, without spaces around them.
-pub(super) fn list_items(list: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn list_items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 

@@ -46,7 +46,7 @@ pub fn instead(name: &str) -> Option<&'static str> {
 }
 
 /// The advice for a user who has written a name that these tables of settings lack.
-pub(super) fn cure(tables: Tables<'_>, name: &str) -> Option<String> {
+pub(crate) fn cure(tables: Tables<'_>, name: &str) -> Option<String> {
     let mut others = [stands_for(name), default_of_all(name)].into_iter().flatten();
     if let Some(other) = others.find(|other| find(tables, other).is_ok()) {
         return Some(format!("here it is {other}"));

@@ -15,13 +15,13 @@
 use std::collections::BTreeSet;
 
 use super::broker_config::{BrokerConfig, TABLES};
-use super::catalog::Catalog;
-use super::codec::read_settings;
-use super::error::CatalogError;
 use super::keeping::Keeping;
 use super::origins::{COMMAND, FirstSettings, OPTIONS, Origins, SettingOrigin};
-use super::placement::JOURNALS_PER_NODE;
 use super::setting::{ConfigChange, Setting, find};
+use crate::metadata::catalog::Catalog;
+use crate::metadata::codec::read_settings;
+use crate::metadata::error::CatalogError;
+use crate::metadata::placement::JOURNALS_PER_NODE;
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, read_list};
 use hutong_protocol::model::ids::NodeId;
@@ -29,7 +29,7 @@ use hutong_protocol::model::ids::NodeId;
 impl Catalog {
     /// Reads the origins of the broker settings. `rest` reads the catalog from the bytes that
     /// follow.
-    pub(super) fn decode_origins(
+    pub(crate) fn decode_origins(
         bytes: &[u8],
         rest: fn(&[u8]) -> Result<Catalog, DecodeError>,
     ) -> Result<Catalog, DecodeError> {
@@ -51,7 +51,7 @@ impl Catalog {
             });
         let known: Option<_> = known.collect();
         let origins = known.map(|known| Origins { known, options: options.into_iter().collect() });
-        let is_allowed = are_valid && super::legacy::has_origins(catalog.level);
+        let is_allowed = are_valid && crate::metadata::legacy::has_origins(catalog.level);
         let Some(origins) = origins.filter(|origins| is_allowed && !origins.is_empty()) else {
             return Err(DecodeError::Inconsistent("its settings can't have these origins".into()));
         };
@@ -60,7 +60,7 @@ impl Catalog {
     }
 
     /// Whether the catalog accepts these options of a node.
-    pub(super) fn check_options(
+    pub(crate) fn check_options(
         &self,
         node: NodeId,
         options: &FirstSettings,
@@ -72,7 +72,7 @@ impl Catalog {
     }
 
     /// The broker settings after a node has reported its options, which must have been checked.
-    pub(super) fn with_options(&self, node: NodeId, options: &FirstSettings) -> BrokerConfig {
+    pub(crate) fn with_options(&self, node: NodeId, options: &FirstSettings) -> BrokerConfig {
         let mut config = self.broker_config.clone();
         let before = match options.is_empty() {
             true => config.origins.options.remove(&node),
@@ -87,7 +87,7 @@ impl Catalog {
 
     /// Applies the options of the remaining nodes after the layout has changed. A value that only a
     /// removed node has asked for stays.
-    pub(super) fn follow_nodes(&mut self) {
+    pub(crate) fn follow_nodes(&mut self) {
         if self.broker_config.origins.options.is_empty() {
             return;
         }
@@ -108,7 +108,7 @@ impl Catalog {
 
     /// Returns `config` with the values that the nodes' options lead to. `removed` names the
     /// options that a node has just lost.
-    pub(super) fn following_options(
+    pub(crate) fn following_options(
         &self,
         config: BrokerConfig,
         removed: &BTreeSet<String>,

@@ -3,9 +3,9 @@
 //! `shard/log/retention` deletes by these rules. It also predicts what changed rules would delete.
 //! Nodes send rules to each other for that purpose.
 
-use super::catalog::{Catalog, Topic};
-use super::command::Command;
 use super::topic_config::TopicConfig;
+use crate::metadata::catalog::{Catalog, Topic};
+use crate::metadata::command::Command;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_option};
 use hutong_protocol::model::ids::TopicId;
 

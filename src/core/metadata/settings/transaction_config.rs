@@ -4,14 +4,14 @@ use std::ops::RangeInclusive;
 
 use super::setting::{Setting, int};
 
-pub(super) const TIMEOUT_MAX: &str = "transaction.max.timeout.ms";
-pub(super) const ID_EXPIRATION: &str = "transactional.id.expiration.ms";
+pub(crate) const TIMEOUT_MAX: &str = "transaction.max.timeout.ms";
+pub(crate) const ID_EXPIRATION: &str = "transactional.id.expiration.ms";
 const TIMEOUT_MS_MAX_DEFAULT: i64 = 15 * 60_000;
 const ID_EXPIRATION_MS_DEFAULT: i64 = 7 * 24 * 3_600_000;
-pub(super) const VERSIONS: RangeInclusive<i16> = 1..=2;
+pub(crate) const VERSIONS: RangeInclusive<i16> = 1..=2;
 
 /// The broker settings of a cluster that has transactions.
-pub(super) const TRANSACTION_SETTINGS: &[Setting] = &[
+pub(crate) const TRANSACTION_SETTINGS: &[Setting] = &[
     int(TIMEOUT_MAX, TIMEOUT_MS_MAX_DEFAULT, 1)
         .about("The longest transaction.timeout.ms that a producer may ask for."),
     int(ID_EXPIRATION, ID_EXPIRATION_MS_DEFAULT, 1)

@@ -10,7 +10,7 @@ const OFF: &str = "off";
 const ID: &str = "id";
 const CONTENT: &str = "content";
 
-pub(super) const SCHEMA_SETTINGS: &[Setting] = &[
+pub(crate) const SCHEMA_SETTINGS: &[Setting] = &[
     text(VALUE_CHECK, OFF, Rule::OneOf(&[OFF, ID, CONTENT])).about(
         "What the broker checks of each record's value. With id, it must name a version of the \
          topic's subject that isn't deleted. With content, it must also fit that schema. Null \
@@ -30,7 +30,7 @@ pub(super) const SCHEMA_SETTINGS: &[Setting] = &[
 ];
 
 /// Whether a setting is one of `SCHEMA_SETTINGS`.
-pub(super) fn is_of_schemas(name: &str) -> bool {
+pub(crate) fn is_of_schemas(name: &str) -> bool {
     find(&[SCHEMA_SETTINGS], name).is_ok()
 }
 
@@ -38,7 +38,7 @@ pub(super) fn is_of_schemas(name: &str) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SchemaSettings {
     /// Whether the topic has `hutong.registry`.
-    pub(super) is_marked: bool,
+    pub(crate) is_marked: bool,
     key: FieldSettings,
     value: FieldSettings,
 }
@@ -75,7 +75,7 @@ pub struct RecordChecks {
 
 impl SchemaSettings {
     /// Takes the value of one of [`SCHEMA_SETTINGS`].
-    pub(super) fn set(&mut self, name: &str, value: Value<'_>) {
+    pub(crate) fn set(&mut self, name: &str, value: Value<'_>) {
         let depth = |text| match text {
             ID => Some(CheckDepth::Id),
             CONTENT => Some(CheckDepth::Content),
@@ -92,7 +92,7 @@ impl SchemaSettings {
     }
 
     /// Whether a producer's batch may be refused because of these settings.
-    pub(super) fn may_refuse(&self) -> bool {
+    pub(crate) fn may_refuse(&self) -> bool {
         self.is_marked || self.key.depth.is_some() || self.value.depth.is_some()
     }
 

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::broker_config::{BROKER_SETTINGS, BrokerConfig, ConsumerGroupConfig};
-use super::codec::{put_settings, read_settings};
 use super::setting::{
     ConfigChange, ConfigError, ConfigSource, DescribedConfig, Setting, Tables, boolean,
     change_settings, find, int,
 };
 use super::share_config::{SHARE_SETTINGS, ShareConfig};
+use crate::metadata::codec::{put_settings, read_settings};
 use hutong_protocol::limits::{CONFIGURED_GROUPS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
 
@@ -24,7 +24,7 @@ const ASSIGNED_BY_SHARD: &str = "Accepted for compatibility, without effect: a s
      assignments as often as its time allows.";
 
 /// The settings of a group, in the order in which DescribeConfigs lists them.
-pub(super) const GROUP_SETTINGS: Tables<'static> = &[CONSUMER_SETTINGS, SHARE_SETTINGS];
+pub(crate) const GROUP_SETTINGS: Tables<'static> = &[CONSUMER_SETTINGS, SHARE_SETTINGS];
 
 const CONSUMER_SETTINGS: &[Setting] = &[
     int(SESSION, 45_000, 1).about("How long a member of the consumer protocol may be silent."),
@@ -54,7 +54,7 @@ impl GroupConfigs {
     }
 
     /// The settings that a group has of its own.
-    pub(super) fn own(&self, id: &str) -> Option<&Own> {
+    pub(crate) fn own(&self, id: &str) -> Option<&Own> {
         self.groups.get(id)
     }
 
@@ -103,7 +103,7 @@ impl GroupConfigs {
     }
 
     /// The settings that a group has after these changes, for [`GroupConfigs::put`].
-    pub(super) fn changed(
+    pub(crate) fn changed(
         &self,
         id: &str,
         changes: &[(String, ConfigChange)],
@@ -125,7 +125,7 @@ impl GroupConfigs {
     }
 
     /// Replaces the settings of a group. A group without any takes no room.
-    pub(super) fn put(&mut self, id: &str, own: Own) {
+    pub(crate) fn put(&mut self, id: &str, own: Own) {
         if own.is_empty() {
             self.shares.remove(id);
             self.groups.remove(id);
@@ -136,11 +136,11 @@ impl GroupConfigs {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.groups.is_empty()
     }
 
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_list(out, &self.groups, |out, (id, own)| {
             put_text(out, id);
             put_settings(out, own);
@@ -149,7 +149,7 @@ impl GroupConfigs {
 
     /// Reads what `encode` wrote. It doesn't call `check_timing`, since the brokers' bounds may
     /// have changed after the settings were accepted.
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<GroupConfigs, DecodeError> {
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<GroupConfigs, DecodeError> {
         let mut all = GroupConfigs::default();
         for _ in 0..reader.count("groups with settings", CONFIGURED_GROUPS_MAX)? {
             let id = reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?;

@@ -9,7 +9,7 @@ use super::topic_settings::COMPACT;
 
 /// The kind of a setting that decides about deletions. It says which of two values keeps more data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Keeping {
+pub(crate) enum Keeping {
     /// A higher limit keeps more. A negative number is no limit.
     Limit,
     /// A deadline for erasing data. Nothing may delay it, so here the shorter deadline wins a
@@ -24,7 +24,7 @@ pub(super) enum Keeping {
 
 impl Keeping {
     /// The kind of the setting with this name. `None` if it doesn't decide about deletions.
-    pub(super) fn of(name: &str) -> Option<Keeping> {
+    pub(crate) fn of(name: &str) -> Option<Keeping> {
         Some(match name {
             "log.retention.ms"
             | "log.retention.bytes"
@@ -47,7 +47,7 @@ impl Keeping {
     }
 
     /// Whether the value `one` keeps all that the value `other` keeps. Both must be valid.
-    pub(super) fn covers(self, one: &str, other: &str) -> bool {
+    pub(crate) fn covers(self, one: &str, other: &str) -> bool {
         let number = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
         let is_on = |text: &str| text.eq_ignore_ascii_case("true");
         match self {
@@ -60,13 +60,13 @@ impl Keeping {
 
     /// Whether `new` may safely replace `old`, which a user may have chosen on purpose. `new` must
     /// keep at least as much data, and must not end compaction, which erases values by a deadline.
-    pub(super) fn may_replace(self, new: &str, old: &str) -> bool {
+    pub(crate) fn may_replace(self, new: &str, old: &str) -> bool {
         let compacts = |policy| self == Keeping::Policy && items(policy).contains(COMPACT);
         self.covers(new, old) && compacts(new) == compacts(old)
     }
 
     /// The value that keeps all that either value keeps.
-    pub(super) fn more(self, one: &str, other: &str) -> String {
+    pub(crate) fn more(self, one: &str, other: &str) -> String {
         match (self.covers(one, other), self.covers(other, one)) {
             (true, _) => one.to_owned(),
             (_, true) => other.to_owned(),

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::legacy;
-use crate::metadata::setting::{Rule, Setting, Value, int, long, text};
+use crate::metadata::legacy;
+use crate::metadata::settings::setting::{Rule, Setting, Value, int, long, text};
 use hutong_protocol::model::release::FeatureLevel;
 
-pub(super) const BALANCE: &str = "hutong.balance";
+pub(crate) const BALANCE: &str = "hutong.balance";
 const BUSY_BYTES: &str = "hutong.balance.busy.bytes.per.second";
 const DELAY_MS: &str = "hutong.balance.delay.ms";
 
@@ -17,7 +17,7 @@ const ALL: &str = "all";
 const BUSY_BYTES_DEFAULT: i64 = 4 << 20;
 const DELAY_MS_DEFAULT: i64 = 30_000;
 
-pub(super) const BALANCE_SETTINGS: &[Setting] = &[
+pub(crate) const BALANCE_SETTINGS: &[Setting] = &[
     text(BALANCE, LEADERS, Rule::OneOf(&[OFF, LEADERS, ALL])).about(
         "What the cluster moves off overloaded shards: off, leaders, or all, which also moves \
          partitions. It is off by default in a cluster that was formed below level 5.",
@@ -44,7 +44,7 @@ pub enum BalanceMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BalanceConfig {
     /// `hutong.balance`, if it is set.
-    pub(super) mode: Option<BalanceMode>,
+    pub(crate) mode: Option<BalanceMode>,
     /// `hutong.balance.busy.bytes.per.second`
     pub busy_bytes_per_second: u64,
     /// `hutong.balance.delay.ms`
@@ -63,7 +63,7 @@ impl Default for BalanceConfig {
 
 impl BalanceConfig {
     /// Stores a setting's value if it is a setting for balancing. Ignores any other setting.
-    pub(super) fn set(&mut self, name: &str, value: Value<'_>) {
+    pub(crate) fn set(&mut self, name: &str, value: Value<'_>) {
         match (name, value) {
             (BALANCE, Value::Text(name)) => {
                 let modes = [BalanceMode::Off, BalanceMode::Leaders, BalanceMode::All];
@@ -83,7 +83,7 @@ impl BalanceConfig {
 }
 
 impl BalanceMode {
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             BalanceMode::Off => OFF,
             BalanceMode::Leaders => LEADERS,

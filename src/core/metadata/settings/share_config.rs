@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::name;
 use super::setting::{ConfigError, Rule, Setting, boolean, int, list_items, text};
+use crate::metadata::name;
 
 const LOCK_MS: &str = "share.record.lock.duration.ms";
 const DELIVERIES: &str = "share.delivery.count.limit";
@@ -20,7 +20,7 @@ const BACKOFF_MAX_MS: &str = "hutong.backoff.max.ms";
 const DELAY_MS: &str = "hutong.delay.ms";
 const PAUSED: &str = "hutong.paused";
 const FILTER: &str = "hutong.filter";
-pub(super) const ORDER: &str = "hutong.order";
+pub(crate) const ORDER: &str = "hutong.order";
 
 const READ_COMMITTED: &str = "read_committed";
 
@@ -33,7 +33,7 @@ const fn between(name: &'static str, default: i64, min: i64, max: i64) -> Settin
 }
 
 /// The settings of a share group, in the order in which DescribeConfigs lists them.
-pub(super) const SHARE_SETTINGS: &[Setting] = &[
+pub(crate) const SHARE_SETTINGS: &[Setting] = &[
     between(LOCK_MS, 30_000, 1_000, 43_200_000)
         .about("How long a consumer of a share group has a record before another one gets it."),
     between(DELIVERIES, 5, 1, 10_000).about(
@@ -127,7 +127,7 @@ impl Default for ShareConfig {
 impl ShareConfig {
     /// Reads settings whose values are each valid by `SHARE_SETTINGS`, and makes the checks that
     /// this table can't express.
-    pub(super) fn from_map(own: &BTreeMap<String, String>) -> Result<ShareConfig, ConfigError> {
+    pub(crate) fn from_map(own: &BTreeMap<String, String>) -> Result<ShareConfig, ConfigError> {
         let value = |name: &str| {
             let setting =
                 SHARE_SETTINGS.iter().find(|setting| setting.name == name).expect("it is listed");

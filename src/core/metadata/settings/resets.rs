@@ -5,11 +5,11 @@
 //! names is always obeyed. Only the shards that hold a topic's partitions know whether records
 //! would really be lost (`api/admin/resets`).
 
-use super::catalog::{Catalog, Topic};
-use super::command::Command;
 use super::retention_rules::RetentionRules;
 use super::setting::ConfigChange;
 use super::topic_config::{Compaction, ForAllTopics, TopicConfig};
+use crate::metadata::catalog::{Catalog, Topic};
+use crate::metadata::command::Command;
 
 /// The harm that resets may do to a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

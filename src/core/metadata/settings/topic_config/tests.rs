@@ -1,7 +1,7 @@
 //! Tests that the table and the typed fields agree, and that values of Kafka's tools are accepted.
 
 use super::*;
-use crate::metadata::setting::{ConfigSource, SETTING_NAME_BYTES_MAX, SETTINGS_MAX};
+use crate::metadata::settings::setting::{ConfigSource, SETTING_NAME_BYTES_MAX, SETTINGS_MAX};
 
 fn config(pairs: &[(&str, &str)]) -> Result<TopicConfig, ConfigError> {
     let pairs = pairs.iter().map(|&(k, v)| (k.into(), v.into()));

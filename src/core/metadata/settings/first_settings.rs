@@ -4,12 +4,12 @@
 
 use super::asked::Requested;
 use super::broker_config::{BrokerConfig, TABLES};
-use super::catalog::Catalog;
-use super::command::Command;
 use super::keeping::Keeping;
 use super::origins::SettingOrigin;
 use super::other_names;
 use super::setting::{ConfigChange, ConfigError, Setting, find};
+use crate::metadata::catalog::Catalog;
+use crate::metadata::command::Command;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 

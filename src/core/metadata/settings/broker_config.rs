@@ -7,9 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::balance_config::{BALANCE, BALANCE_SETTINGS, BalanceConfig};
 use super::broker_facts::BrokerFacts;
-use super::legacy;
 use super::origins::{Origins, SettingOrigin};
-use super::placement::{ADDS_GROUPS, JOURNALS_PER_NODE};
 use super::setting::{
     ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
     Setting, Tables, Value, boolean, change_settings, find, int, text,
@@ -22,9 +20,11 @@ use super::topic_settings::{
 use super::transaction_config::{
     ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
 };
-use super::trash::settings::TRASH_SETTINGS;
 use super::without_effect::OF_BROKERS;
-use crate::metadata::bucket_config::{BUCKET_SETTINGS, BucketConfig, TIERING_DEFAULTS};
+use crate::metadata::legacy;
+use crate::metadata::placement::{ADDS_GROUPS, JOURNALS_PER_NODE};
+use crate::metadata::settings::bucket_config::{BUCKET_SETTINGS, BucketConfig, TIERING_DEFAULTS};
+use crate::metadata::trash::settings::TRASH_SETTINGS;
 use hutong_protocol::limits::{
     CONSUMER_GROUP_MEMBERS_MAX, FETCH_SESSIONS_DEFAULT, RECORD_BATCH_BYTES_DEFAULT,
     TOPIC_PARTITIONS_MAX,
@@ -50,7 +50,7 @@ const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
 const FETCH_SESSION_SLOTS: &str = "max.incremental.fetch.session.cache.slots";
 /// The setting that keeps retention from deleting anything.
 pub(crate) const RETENTION_HOLD: &str = "hutong.retention.hold";
-pub(super) const EXACT_FACTOR: &str = "hutong.replication.factor.exact";
+pub(crate) const EXACT_FACTOR: &str = "hutong.replication.factor.exact";
 const BROKER_ID: &str = "broker.id";
 const LISTENERS: &str = "advertised.listeners";
 const LOG_DIRS: &str = "log.dirs";
@@ -68,7 +68,7 @@ fn at(level: FeatureLevel) -> Tables<'static> {
 }
 
 /// The tables of broker settings. If several tables have a setting, the earliest counts.
-pub(super) const TABLES: Tables<'static> = &[
+pub(crate) const TABLES: Tables<'static> = &[
     TRASH_SETTINGS,
     ALL_DEFAULT_SIZES,
     REPLICA_SETTINGS,
@@ -89,41 +89,41 @@ pub(super) const TABLES: Tables<'static> = &[
 const PRODUCER_EXPIRATION_MS_DEFAULT: i64 = 24 * 3_600_000;
 
 /// The settings of idempotent producers.
-pub(super) const PRODUCER_SETTINGS: &[Setting] =
+pub(crate) const PRODUCER_SETTINGS: &[Setting] =
     &[int(PRODUCER_EXPIRATION, PRODUCER_EXPIRATION_MS_DEFAULT, 1)
         .about("How long a partition remembers an idempotent producer after its last batch.")];
 
 /// The settings of fetch sessions.
-pub(super) const FETCH_SETTINGS: &[Setting] =
+pub(crate) const FETCH_SETTINGS: &[Setting] =
     &[int(FETCH_SESSION_SLOTS, FETCH_SESSIONS_DEFAULT as i64, 0)
         .about("How many fetch sessions each broker keeps.")];
 
 /// `hutong.retention.hold`, which keeps retention from deleting anything.
-pub(super) const HOLD_SETTINGS: &[Setting] = &[boolean(RETENTION_HOLD, false).about(
+pub(crate) const HOLD_SETTINGS: &[Setting] = &[boolean(RETENTION_HOLD, false).about(
     "Whether records and committed offsets stay although they have passed their retention.",
 )];
 
 /// The settings for slow disks.
-pub(super) const DISK_SETTINGS: &[Setting] = &[int(JOURNALS_PER_NODE, 0, 0).about(
+pub(crate) const DISK_SETTINGS: &[Setting] = &[int(JOURNALS_PER_NODE, 0, 0).about(
     "How many journals of a node take new partitions; 0 means all. A new cluster on a slow disk \
      sets it by itself.",
 )];
 
 /// The settings for the number of replicas.
-pub(super) const REPLICA_SETTINGS: &[Setting] = &[boolean(EXACT_FACTOR, false).about(
+pub(crate) const REPLICA_SETTINGS: &[Setting] = &[boolean(EXACT_FACTOR, false).about(
     "Whether a new topic with replication factor 2 gets two replicas, and so stops when either \
      stops. Otherwise it gets three if there are three nodes. It is true by default in a cluster \
      that was formed below level 5.",
 )];
 
 /// The settings for a cluster that grows.
-pub(super) const GROWTH_SETTINGS: &[Setting] = &[boolean(ADDS_GROUPS, true).about(
+pub(crate) const GROWTH_SETTINGS: &[Setting] = &[boolean(ADDS_GROUPS, true).about(
     "Whether the cluster adds Raft groups when it gets more nodes or shards. It adds none while a \
      node runs with --groups.",
 )];
 
 /// The broker settings that every release knows, in the order in which DescribeConfigs lists them.
-pub(super) const BROKER_SETTINGS: &[Setting] = &[
+pub(crate) const BROKER_SETTINGS: &[Setting] = &[
     Setting {
         name: NUM_PARTITIONS,
         kind: ConfigKind::Int,
@@ -303,8 +303,8 @@ impl BrokerConfig {
     }
 
     /// Returns these settings with the changes of a command, like
-    /// [`TopicConfig::changed`](super::TopicConfig::changed). `replace_all` doesn't reset the
-    /// values that come from the nodes' options.
+    /// [`TopicConfig::changed`](crate::metadata::TopicConfig::changed). `replace_all` doesn't reset
+    /// the values that come from the nodes' options.
     pub fn changed(
         &self,
         changes: &[(String, ConfigChange)],
@@ -323,7 +323,7 @@ impl BrokerConfig {
     /// Applies those changes that contradict no other setting, and returns them with the new
     /// settings. So if one of a node's options conflicts with a value that a command has set, its
     /// other options still take effect.
-    pub(super) fn with_fitting(
+    pub(crate) fn with_fitting(
         mut self,
         mut changes: Vec<(String, ConfigChange)>,
         level: FeatureLevel,
@@ -366,7 +366,7 @@ impl BrokerConfig {
     }
 
     /// The value of a setting, which may be its default.
-    pub(super) fn value(&self, setting: &Setting) -> String {
+    pub(crate) fn value(&self, setting: &Setting) -> String {
         self.raw.get(setting.name).cloned().unwrap_or_else(|| setting.default_text().into_owned())
     }
 
