@@ -10,7 +10,8 @@ const NAMESAKES_MAX: usize = 3;
 #[test]
 fn no_name_stands_for_many_types() {
     let mut places = BTreeMap::<String, Vec<String>>::new();
-    for file in sources() {
+    // The tests of schemas have texts in Protobuf, whose enums look like Rust's.
+    for file in sources().iter().filter(|file| !file.path.contains("protobuf/tests/")) {
         for name in file.code().filter_map(|(_, line)| defined_type(line)) {
             places.entry(name.into()).or_default().push(file.path.clone());
         }

@@ -1,7 +1,7 @@
 //! The tag by which a file says which cluster has written it.
 
 use crate::journal::format::checksum;
-use crate::metadata::legacy;
+use crate::journal::legacy;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The checksum of a cluster's id. It stays the same when the cluster is restored from a backup.

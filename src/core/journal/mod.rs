@@ -7,7 +7,7 @@
 //!
 //! Read the files in this order:
 //!
-//! - `format`, `cluster_tag`: the bytes on disk
+//! - `format`, `cluster_tag`, `legacy`: the bytes on disk
 //! - `buffer`, `recent`, `older`: entries in memory
 //! - `segments`: which segment files exist, and where the next entry goes
 //! - `sizes`, `demand`: how much disk space a journal may take, and how much it preallocates now
@@ -51,6 +51,7 @@ mod demand;
 pub mod entry_starts;
 pub mod flush;
 pub mod format;
+pub(crate) mod legacy;
 pub(crate) mod lent;
 mod older;
 pub mod reader;

@@ -81,11 +81,6 @@ pub(crate) fn counts_restores(level: FeatureLevel) -> bool {
     level >= LEVEL_6
 }
 
-/// Whether files name their cluster, and a checkpoint its group, at this level.
-pub(crate) fn names_file_owners(level: FeatureLevel) -> bool {
-    level >= LEVEL_6
-}
-
 /// Whether late records are stored with the times of their arrival at this level.
 pub(crate) fn has_arrival_times(level: FeatureLevel) -> bool {
     level >= LEVEL_6

@@ -150,7 +150,7 @@ impl<'a> Content<'a> {
         let partitions = &log.partitions;
         let members = log.replica.group_members();
         let owner = Owner { group: log.id, cluster_tag: log.journal.cluster_tag };
-        let owner = crate::metadata::legacy::names_file_owners(level).then_some(owner);
+        let owner = crate::journal::legacy::names_file_owners(level).then_some(owner);
         Content { applied, partitions, unapplied, stores: &log.stores, members, catalog, owner }
     }
 
