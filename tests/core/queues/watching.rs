@@ -63,7 +63,11 @@ fn nodes_tell_each_other_all_counts() {
     let state = Some(QueueState { lag: 1, lost: 7, ..QueueState::default() });
     let answer = QueueMessage::Answer { request: 1, queues: vec![(id, state); 2] };
     let sent = answer.encode();
-    assert_eq!((QueueMessage::decode(&sent), sent.len()), (Ok(answer), 247));
+    assert_eq!((QueueMessage::decode(&sent), sent.len()), (Ok(answer), 263));
+    // Release 0.6.0 sends another tag, and leaves each queue's last count out.
+    let one = QueueMessage::Answer { request: 1, queues: vec![(id, state)] };
+    let sent = one.encode();
+    assert_eq!(QueueMessage::decode(&[&[3], &sent[1..sent.len() - 8]].concat()), Ok(one));
     let held = Some(QueueState { held: 3, ..QueueState::default() });
     let answer = QueueMessage::Answer { request: 1, queues: vec![(id, state), (id, held)] };
     assert_eq!(QueueMessage::decode(&answer.encode()), Ok(answer));
