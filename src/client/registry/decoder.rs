@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::cache::{Cache, CachedAnswer};
 use super::limits::REGISTRY_MISSES_MAX;
-use super::registry::Registry;
+use super::reads::Registry;
 use super::source::Failure;
 use crate::records::Record;
 use hutong_protocol::model::text::printable;

@@ -3,7 +3,7 @@
 //! - `source`: what carries a request to a registry, and how a request fails
 //! - `http`: the source for a registry at a URL
 //! - `documents`: schemas and versions, as a registry describes them
-//! - `registry`: reads subjects, versions and settings, and parses a schema with its references
+//! - `reads`: reads subjects, versions and settings, and parses a schema with its references
 //! - `subjects`: the subjects of a topic's keys and values
 //! - `cache`: the parsed schemas that records have named
 //! - `decoder`: turns keys and values into JSON
@@ -16,7 +16,7 @@ pub mod diff;
 mod documents;
 mod http;
 pub mod limits;
-mod registry;
+mod reads;
 mod source;
 mod subjects;
 #[cfg(test)]
@@ -26,6 +26,6 @@ pub use cache::Cache;
 pub use decoder::{Decoded, Decoder, Json, field_of, named_in};
 pub use documents::{Compatibility, Document, Reference, Version, Which, name_in_words};
 pub use http::Http;
-pub use registry::Registry;
+pub use reads::Registry;
 pub use source::{Failure, RegistrySource, in_path, read_answer};
 pub use subjects::Subjects;

@@ -438,7 +438,7 @@ impl BrokerConfig {
                 if self.is_from_options(setting.name) {
                     described.source = ConfigSource::Static;
                 } else if described.source == ConfigSource::Dynamic
-                    && let Some(value) = self.origins.asked(&setting, None)
+                    && let Some(value) = self.origins.asked(setting, None)
                 {
                     described.put_above_default(ConfigSource::Static, value);
                 }
