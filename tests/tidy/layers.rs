@@ -42,7 +42,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "limits",
             "metadata::BucketConfig",
             "metadata::Catalog",
-            "metadata::settings::first_settings",
+            "metadata::settings",
             "metadata::layout",
             "metadata::legacy",
             "metadata::placement",
@@ -66,7 +66,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         &[
             "kafka",
             "limits",
-            "metadata::settings::first_settings",
+            "metadata::settings",
             "metadata::layout",
             "metadata::placement",
             "model",
