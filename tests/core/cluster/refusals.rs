@@ -45,6 +45,7 @@ fn a_founder_stops_for_the_code_or_else_for_the_phrase_of_release_0_6_0() {
         (RELEASED, Some(200), false),
     ] {
         let mut cluster = Cluster::boot(3, |_, _| {});
+        cluster.expects_refusals = stops;
         [1, 2].into_iter().for_each(|node| cluster.kill(node));
         cluster.run_ms(100);
         refuse(&mut cluster, why, code);
@@ -72,6 +73,7 @@ fn a_lone_node_stops_one_that_would_found_its_cluster_again() {
             config.nodes.truncate(1);
         }
     });
+    cluster.expects_refusals = true;
     cluster.run_ms(6000);
     assert!(cluster.runs(0) && !cluster.runs(1), "{:#?}", cluster.log_of(1));
 }

@@ -97,6 +97,8 @@ pub struct Cluster {
     pub narrow_link: Option<[usize; 2]>,
     /// Whether nodes never hear the time of day that the others tell.
     pub hides_clocks: bool,
+    /// Whether a node may stop for any refusal by another node.
+    pub expects_refusals: bool,
     /// The sender's connections that hang behind a large one.
     stalled: Vec<ConnectionId>,
     now: u64,
@@ -249,11 +251,12 @@ impl Cluster {
                 let input = Input::FromShard { from: this.config.shard, message };
                 self.nodes[usize::from(to.0)].inputs.push_back(input);
             }
-            // A refusal is the only fatal error that is neither the kit's nor the shard's mistake.
-            Output::Fatal { reason } if !reason.contains("refuses this one") => {
-                panic!("node {node}: {reason}")
-            }
             Output::Fatal { reason } | Output::SecondCluster { reason } => {
+                // A lost disk is the only fatal error that is neither the kit's nor the shard's
+                // mistake, unless the test has provoked another refusal.
+                let is_provoked = self.expects_refusals && reason.contains("refuses this one");
+                let is_lost = reason.contains("another data directory");
+                assert!(is_lost || is_provoked, "node {node}: {reason}");
                 this.log.push(reason);
                 self.kill(node);
             }
