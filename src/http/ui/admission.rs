@@ -1,4 +1,4 @@
-//! Who may use the web UI's listener from where, and the login of a visitor at that listener.
+//! Admits the web UI's visitors by their address, and logs them in at its Kafka listener.
 
 use std::net::SocketAddr;
 

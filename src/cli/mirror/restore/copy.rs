@@ -62,7 +62,7 @@ struct StallWatch {
     not_before: Instant,
 }
 
-/// What a [`StallWatch`] makes of a step of the mirror.
+/// A [`StallWatch`]'s verdict on one step of the mirror.
 enum WatchVerdict {
     GoesOn,
     /// The records have stopped coming, so they may be complete.

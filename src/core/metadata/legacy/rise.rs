@@ -9,7 +9,7 @@ use hutong_protocol::model::release::FeatureLevel;
 /// How many topics a line names at most.
 const NAMES_MAX: usize = 20;
 
-/// What level 6 changes in every cluster.
+/// The log lines about the defaults that level 6 changes in every cluster.
 const SAFE_DEFAULTS: [&str; 5] = [
     "a deleted topic now keeps its records and its disk space in the trash, by default for a day: \
      hutong.trash.ms=0 makes deletions final",
