@@ -148,3 +148,25 @@ impl Block {
 pub fn bytes_of<'a>(blocks: impl IntoIterator<Item = &'a Block>) -> u64 {
     blocks.into_iter().map(|block| u64::from(block.bytes)).sum()
 }
+
+/// The parts of `offsets` that no block covers. `blocks` are those of one partition, from the start
+/// of `offsets` on. Only the blocks that `counts` accepts are considered.
+pub(crate) fn uncovered<'a>(
+    blocks: impl IntoIterator<Item = &'a Block>,
+    offsets: Range<Offset>,
+    mut counts: impl FnMut(&Block) -> bool,
+) -> Vec<Range<Offset>> {
+    let mut gaps = Vec::new();
+    let mut next = offsets.start;
+    let blocks = blocks.into_iter().take_while(|block| block.first < offsets.end);
+    for block in blocks.filter(|block| counts(block)) {
+        if next < block.first {
+            gaps.push(next..block.first);
+        }
+        next = block.next;
+    }
+    if next < offsets.end {
+        gaps.push(next..offsets.end);
+    }
+    gaps
+}

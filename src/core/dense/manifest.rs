@@ -10,7 +10,7 @@ use std::ops::Range;
 use indexmap::IndexMap;
 use rustc_hash::FxBuildHasher;
 
-use crate::dense::block::bytes_of;
+use crate::dense::block::{bytes_of, uncovered};
 use crate::dense::dead_extents::DeadExtents;
 use crate::dense::{Block, Class, Cleaned, Directory};
 use crate::journal::source::{GroupFiles, SegmentSource};
@@ -176,7 +176,9 @@ impl Manifest {
             if self.files[&file].compacted.contains_key(&key) {
                 self.note_outdated(key, first..next, file);
             }
-            for free in self.uncovered(key, first..next, |block| block.file > file) {
+            for free in
+                uncovered(self.blocks_from(key, first), first..next, |block| block.file > file)
+            {
                 let parts = stretch.iter().map(|(_, block)| block.within(free.clone()));
                 self.rows.entry(key).or_default().replace(free.clone(), parts, &mut self.files);
             }
@@ -382,29 +384,7 @@ impl Manifest {
 
     /// The parts of these offsets that have no block, or only a flawed one.
     pub fn missing(&self, key: PartitionKey, offsets: Range<Offset>) -> Vec<Range<Offset>> {
-        self.uncovered(key, offsets, |block| self.flaw(block).is_none())
-    }
-
-    fn uncovered(
-        &self,
-        key: PartitionKey,
-        offsets: Range<Offset>,
-        covers: impl Fn(&Block) -> bool,
-    ) -> Vec<Range<Offset>> {
-        let mut missing = Vec::new();
-        let mut next = offsets.start;
-        let blocks =
-            self.blocks_from(key, next).iter().take_while(|block| block.first < offsets.end);
-        for block in blocks.filter(|block| covers(block)) {
-            if next < block.first {
-                missing.push(next..block.first);
-            }
-            next = block.next;
-        }
-        if next < offsets.end {
-            missing.push(next..offsets.end);
-        }
-        missing
+        uncovered(self.blocks_from(key, offsets.start), offsets, |block| self.flaw(block).is_none())
     }
 
     /// A block's flaw, if one is known.

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::dense::Block;
+use crate::dense::block::uncovered;
 use crate::packs::record::{Pack, PackRecord};
 use crate::packs::row::PackRow;
 use crate::packs::store::PackStore;
@@ -125,19 +126,7 @@ impl PackList {
         offsets: Range<Offset>,
         mut is_usable: impl FnMut(u32) -> bool,
     ) -> Vec<Range<Offset>> {
-        let mut gaps = Vec::new();
-        let mut next = offsets.start;
-        let blocks = self.blocks_from(key, next).take_while(|block| block.first < offsets.end);
-        for block in blocks.filter(|block| is_usable(block.file.0)) {
-            if next < block.first {
-                gaps.push(next..block.first);
-            }
-            next = block.next;
-        }
-        if next < offsets.end {
-            gaps.push(next..offsets.end);
-        }
-        gaps
+        uncovered(self.blocks_from(key, offsets.start), offsets, |block| is_usable(block.file.0))
     }
 
     /// Forgets the packs that have no live block left, and empties `with_deleted`. This is for a
