@@ -162,7 +162,7 @@ impl ClientStream {
         tls: Option<&ClientTls>,
         timeout: Duration,
     ) -> Result<ClientStream> {
-        let socket = connect(host, port, timeout)
+        let socket = try_addresses(host, port, timeout)
             .with_context(|| format!("can't reach {host}:{port}: does a node run there?"))?;
         match tls {
             Some(tls) => ClientStream::secure(socket, host, tls),
@@ -318,7 +318,9 @@ fn converse<T>(
     Err(ErrorKind::TimedOut.into())
 }
 
-fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
+/// Makes a TCP connection to the first address of the host that answers. `timeout` applies to each
+/// address, and to later reads and writes.
+pub fn try_addresses(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
     let mut problem = io::Error::other("the host has no address");
     for address in (host, port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, timeout) {

@@ -11,7 +11,7 @@ mod secure;
 
 use std::fmt;
 use std::io::{self, ErrorKind};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::TcpStream;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ pub use codes::{error_name, explained, in_words, server_error, without_code};
 
 use super::login::Login;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_tls::client::{ClientStream, is_tls_record};
+use hutong_tls::client::{ClientStream, is_tls_record, try_addresses};
 
 /// The largest response that is accepted.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
@@ -397,24 +397,8 @@ fn name<R: Request>() -> &'static str {
 
 /// Makes a TCP connection and sends nothing. Tries each address of the host's name.
 pub fn dial(at: &Endpoint, timeout: Duration) -> Result<TcpStream, ClientError> {
-    try_addresses(at, timeout.min(CONNECT_TIMEOUT))
+    try_addresses(&at.host, at.port, timeout.min(CONNECT_TIMEOUT))
         .map_err(|cause| ClientError::Unreachable { at: at.clone(), cause })
-}
-
-fn try_addresses(at: &Endpoint, timeout: Duration) -> io::Result<TcpStream> {
-    let mut failure = io::Error::new(ErrorKind::NotFound, "the name has no address");
-    for address in (at.host.as_str(), at.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, timeout) {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                stream.set_read_timeout(Some(timeout))?;
-                stream.set_write_timeout(Some(timeout))?;
-                return Ok(stream);
-            }
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
 }
 
 /// Appends the start of a request's frame: four bytes for its length, still 0, and the header.
