@@ -32,7 +32,7 @@ use bytes::Bytes;
 
 use super::modern::record::{ModernRecord, decode_batch, encode_batch};
 use hutong_protocol::model::codec::{
-    DecodeError, Reader, put_bytes, put_list, put_option, put_text, read_all, read_list,
+    DecodeError, Reader, put_bytes, put_list, put_option, put_text, read_all, read_list, read_text,
 };
 use hutong_protocol::model::ids::FirstKey;
 
@@ -263,7 +263,7 @@ impl Record {
             version => return Err(DecodeError::UnknownVersion(version)),
         }
         let kind = reader.u8()?;
-        let group = string(&mut reader)?;
+        let group = read_text(&mut reader)?;
         let record = match kind {
             1 => Record::OffsetsCommitted {
                 group,
@@ -324,11 +324,6 @@ fn read_offset(reader: &mut Reader<'_>) -> Result<(FirstKey, CommittedOffset), D
     Ok((FirstKey(reader.u32()?), CommittedOffset::decode(reader)?))
 }
 
-/// Reads a string. Its limit was checked when the record was made.
-fn string(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
-    reader.text(usize::MAX).map(str::to_owned)
-}
-
 /// Reads a member's subscription or assignment, which the broker treats as opaque bytes.
 fn bytes(reader: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
     reader.bytes(usize::MAX).map(Bytes::copy_from_slice)
@@ -355,7 +350,7 @@ impl CommittedOffset {
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<CommittedOffset, DecodeError> {
         let offset = reader.i64()?;
         let leader_epoch = reader.i32()?;
-        let metadata = string(reader)?;
+        let metadata = read_text(reader)?;
         let committed_at = reader.i64()?;
         let flags = reader.u8()?;
         if flags > 3 {
@@ -390,16 +385,16 @@ impl ClassicState {
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<ClassicState, DecodeError> {
         Ok(ClassicState {
             generation: reader.i32()?,
-            protocol_type: string(reader)?,
-            protocol: reader.option(string)?,
-            leader: reader.option(string)?,
+            protocol_type: read_text(reader)?,
+            protocol: reader.option(read_text)?,
+            leader: reader.option(read_text)?,
             changed_at: reader.i64()?,
             members: read_list(reader, usize::MAX, |reader| {
                 Ok(ClassicMember {
-                    id: string(reader)?,
-                    instance_id: reader.option(string)?,
-                    client_id: string(reader)?,
-                    client_host: string(reader)?,
+                    id: read_text(reader)?,
+                    instance_id: reader.option(read_text)?,
+                    client_id: read_text(reader)?,
+                    client_host: read_text(reader)?,
                     session_timeout_ms: reader.i32()?,
                     rebalance_timeout_ms: reader.i32()?,
                     subscription: bytes(reader)?,
@@ -410,9 +405,9 @@ impl ClassicState {
     }
 }
 
-/// Converts milliseconds from a request. Negative values become zero.
-pub fn millis(ms: i32) -> Duration {
-    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+/// Converts milliseconds from a request or a setting. Negative values become zero.
+pub fn millis(ms: impl TryInto<u64>) -> Duration {
+    Duration::from_millis(ms.try_into().unwrap_or(0))
 }
 
 /// Converts a timeout to the milliseconds of a request or record.

@@ -5,7 +5,9 @@
 
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
-use crate::model::codec::{DecodeError, Reader, put_list, put_option, put_text, read_list};
+use crate::model::codec::{
+    DecodeError, Reader, put_list, put_option, put_text, read_list, read_text,
+};
 
 const TAG: i32 = 10_000;
 
@@ -164,8 +166,4 @@ impl TopicUse {
             idle_ms: reader.option(Reader::u64)?,
         })
     }
-}
-
-fn read_text(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
-    reader.text(ANY).map(str::to_owned)
 }

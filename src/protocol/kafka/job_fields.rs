@@ -16,7 +16,7 @@ use super::error_code::ErrorCode;
 use super::mirror_fields::{QUEUES_PER_REQUEST, WantedQueues};
 use crate::limits::CONSUMER_GROUP_NAME_BYTES_MAX;
 use crate::model::codec::{
-    DecodeError, Reader, put_bytes, put_list, put_option, put_text, read_list,
+    DecodeError, Reader, put_bytes, put_list, put_option, put_text, read_list, read_text,
 };
 use crate::model::ids::TopicId;
 
@@ -362,10 +362,6 @@ fn put_range(out: &mut Vec<u8>, offsets: &Range<i64>) {
 
 fn read_range(reader: &mut Reader<'_>) -> Result<Range<i64>, DecodeError> {
     Ok(reader.i64()?..reader.i64()?)
-}
-
-fn read_text(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
-    reader.text(usize::MAX).map(str::to_owned)
 }
 
 #[cfg(test)]

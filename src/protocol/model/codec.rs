@@ -133,6 +133,11 @@ pub fn put_text(out: &mut Vec<u8>, text: &str) {
     put_bytes(out, text.as_bytes());
 }
 
+/// Reads what [`put_text`] has written, whatever its length.
+pub fn read_text(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
+    reader.text(usize::MAX).map(str::to_owned)
+}
+
 /// Appends an optional value.
 pub fn put_option<T>(out: &mut Vec<u8>, value: Option<T>, put: impl FnOnce(&mut Vec<u8>, T)) {
     out.push(u8::from(value.is_some()));

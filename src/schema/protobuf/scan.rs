@@ -8,6 +8,7 @@ use std::fmt::Write;
 
 use super::limits::{BRACKETS_MAX, PART_BYTES_MAX};
 use crate::limits::SCHEMA_PARTS_MAX;
+use hutong_protocol::model::text::line_at;
 
 /// The letter that is put before each reserved name. The parser refuses names such as `"_id"`.
 pub const BEFORE_RESERVED_NAME: char = 'X';
@@ -90,10 +91,6 @@ pub fn scan(text: &str, parts: &mut PartCounter) -> Result<Scanned, String> {
         }
     }
     Ok(scanner.scanned)
-}
-
-pub fn line_at(text: &str, offset: usize) -> usize {
-    1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
 }
 
 fn is_in_word(letter: char) -> bool {

@@ -10,8 +10,9 @@ use prost_types::field_descriptor_proto::Type;
 use super::descriptor::{Enum, Field, File, Message, camel_case};
 use super::encoding::raw_fields;
 use super::limits::NESTING_MAX;
-use super::scan::{BEFORE_RESERVED_NAME, PartCounter, line_at, scan};
+use super::scan::{BEFORE_RESERVED_NAME, PartCounter, scan};
 use super::{options, validate};
+use hutong_protocol::model::text::line_at;
 
 /// The cure for a fault that a library has found and described.
 pub const CURE: &str = "correct it, so that protoc compiles the file";

@@ -9,8 +9,9 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Coordination, Reply, code_of, code_of_result, millis};
+use super::{Coordination, Reply, code_of, code_of_result};
 use crate::coordinator::classic::{Caller, Fault, Join, Joined, MemberRef, Sync, Synced};
+use crate::coordinator::record::millis;
 use crate::shard::boundary::request_ids::RequestContext;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{

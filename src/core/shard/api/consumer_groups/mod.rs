@@ -17,7 +17,6 @@
 //! - `topics`: the part of the catalog that the coordinator sees
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
 use kafka_protocol::messages::{
     DeleteGroupsResponse, GroupId, LeaveGroupResponse, OffsetCommitResponse, OffsetDeleteResponse,
@@ -28,6 +27,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::coordinator::Coordinator;
 use crate::coordinator::classic::{Answer, Caller, Context, Fault, GroupSettings};
 use crate::coordinator::modern::{Assignor, Env, ModernSettings};
+use crate::coordinator::record::millis;
 use crate::metadata::{Catalog, ConsumerGroupConfig};
 use crate::shard::api::random::Random;
 use crate::shard::api::shares::is_share_group;
@@ -400,11 +400,6 @@ impl Coordination<'_> {
 
 fn group_of(groups: &RaftGroups, raft_group: RaftGroupId) -> &RaftGroup {
     groups.get(raft_group).expect("coordinators go with their groups")
-}
-
-/// A duration of `ms` milliseconds. A negative number is taken as 0.
-fn millis(ms: impl TryInto<u64>) -> Duration {
-    Duration::from_millis(ms.try_into().unwrap_or(0))
 }
 
 fn group_settings(
