@@ -21,7 +21,7 @@ use super::cluster::{self, Key};
 use crate::connection::{Connection, check};
 use crate::records::leaders::TopicIds;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::fetch::{ARRIVAL_TAG, UNDELAYED_TAG};
+use hutong_protocol::kafka::fetch::{ARRIVAL_TAG, AbortedTransaction, UNDELAYED_TAG};
 use hutong_protocol::kafka::record_batch::{BatchHeader, batches, has_old_format};
 pub use hutong_protocol::kafka::unpack::Record;
 use hutong_protocol::kafka::unpack::{UnpackError, Unpacked};
@@ -63,7 +63,7 @@ pub struct Fetched {
     pub(crate) arrived_by: Option<Wallclock>,
     batches: Bytes,
     /// The aborted transactions among the batches, sorted by their first offsets.
-    aborted: Vec<Aborted>,
+    aborted: Vec<AbortedTransaction>,
 }
 
 /// A complete batch from a Fetch response.
@@ -72,13 +72,6 @@ pub(crate) struct FetchedBatch<'a> {
     pub header: BatchHeader,
     /// False for a transaction marker or an aborted batch, which consumers don't get to see.
     pub is_visible: bool,
-}
-
-/// A transaction that a Fetch response lists as aborted.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Aborted {
-    first_offset: i64,
-    producer_id: i64,
 }
 
 /// The current time in milliseconds since 1970, as in a record's timestamp.
@@ -189,7 +182,7 @@ pub(crate) fn undelayed(request: FetchRequest) -> FetchRequest {
 impl Fetched {
     pub(crate) fn new(data: PartitionData, from: i64, committed_only: bool) -> Fetched {
         let aborted = data.aborted_transactions.iter().flatten();
-        let aborted = aborted.map(|transaction| Aborted {
+        let aborted = aborted.map(|transaction| AbortedTransaction {
             first_offset: transaction.first_offset,
             producer_id: *transaction.producer_id,
         });

@@ -25,8 +25,9 @@ fn batch(offset: i64, id: i64, codec: u8, change: impl Fn(&mut [u8])) -> Vec<u8>
 /// The offsets of the records and the next offset, with room for one compressed batch.
 fn read(batches: &[u8], from: i64, aborted: &[(i64, i64)]) -> anyhow::Result<(Vec<i64>, i64)> {
     let batches = Bytes::copy_from_slice(batches);
-    let aborted =
-        aborted.iter().map(|&(first_offset, producer_id)| Aborted { first_offset, producer_id });
+    let aborted = aborted
+        .iter()
+        .map(|&(first_offset, producer_id)| AbortedTransaction { first_offset, producer_id });
     let aborted = Vec::from_iter(aborted);
     let (topic, code) = Default::default();
     let fetched = Fetched {

@@ -1,13 +1,12 @@
 //! Schemas, versions and settings, as a registry describes them.
 
-use std::fmt;
-
 use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use hutong_schema::registry::subject;
+pub use hutong_schema::registry::{Reference, Which};
 use hutong_schema::wire::{self, Name};
 use hutong_schema::{Format, Mismatch, Policy, Schema};
 
@@ -22,14 +21,6 @@ pub struct Document {
     pub references: Vec<Reference>,
 }
 
-/// A version that a schema uses under a name: that of a type, a file or a URL.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub struct Reference {
-    pub name: String,
-    pub subject: String,
-    pub version: i32,
-}
-
 /// One version of a subject.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Version {
@@ -38,13 +29,6 @@ pub struct Version {
     pub id: u32,
     #[serde(flatten)]
     pub document: Document,
-}
-
-/// Which version of a subject is meant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Which {
-    Latest,
-    Number(i32),
 }
 
 /// What a new version of a subject must be compatible with.
@@ -108,15 +92,6 @@ impl Version {
     /// Makes the references of a subject such as `:.team:orders` name their context, too.
     pub(super) fn with_contexts(self) -> Version {
         Version { document: self.document.in_context(subject::split(&self.subject).0), ..self }
-    }
-}
-
-impl fmt::Display for Which {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Which::Latest => f.write_str("latest"),
-            Which::Number(number) => write!(f, "{number}"),
-        }
     }
 }
 

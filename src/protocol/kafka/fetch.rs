@@ -64,13 +64,13 @@ pub struct FetchFrame {
 }
 
 /// An item of the list for readers of committed records. They drop the producer's batches from this
-/// offset up to its next abort marker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// offset up to its next abort marker. Items are ordered by that offset first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AbortedTransaction {
-    /// The transaction's producer.
-    pub producer_id: i64,
     /// Where the transaction begins.
     pub first_offset: i64,
+    /// The transaction's producer.
+    pub producer_id: i64,
 }
 
 /// The fields of a partition in a response.

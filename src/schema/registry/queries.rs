@@ -1,6 +1,7 @@
 //! What can be asked of the state. Names of subjects are given as they are stored.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -32,6 +33,15 @@ impl Deleted {
 pub enum Which {
     Latest,
     Number(i32),
+}
+
+impl fmt::Display for Which {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Which::Latest => f.write_str("latest"),
+            Which::Number(number) => write!(f, "{number}"),
+        }
+    }
 }
 
 impl Which {
