@@ -1,8 +1,6 @@
 //! The records of `_schemas`. They are written as Confluent's registry writes them, and read in the
 //! spellings of Confluent, Redpanda and Karapace.
 
-use std::fmt;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
@@ -21,16 +19,11 @@ pub struct RecordToAppend {
 }
 
 /// A record that doesn't count, or not in full.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the record at offset {offset} {why}")]
 pub struct Skipped {
     pub offset: i64,
     pub why: String,
-}
-
-impl fmt::Display for Skipped {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the record at offset {} {}", self.offset, self.why)
-    }
 }
 
 /// What a record is about. The subject of global settings is empty.

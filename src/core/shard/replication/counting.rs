@@ -3,7 +3,6 @@
 //! Raft's messages don't tell a follower how far behind it is. So the follower asks its leader
 //! where the leader's journal ends, and measures how long its own disk takes to get there.
 
-use std::fmt;
 use std::time::Duration;
 
 use crate::shard::peers::wire::snapshot::ReplicaStatus;
@@ -34,36 +33,29 @@ const UNLINKED_AFTER: Duration = Duration::from_secs(3);
 const SCRUB_WAIT_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// Why a replica doesn't count for its group's majority.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Uncounted {
     /// The cluster's layout assigns the group to this node, which hasn't created it yet.
+    #[error("isn't created yet")]
     Missing,
+    #[error("waits for a snapshot, or is being filled from one")]
     Installing,
+    #[error("takes no part in its Raft group; the log says why")]
     Withdrawn,
+    #[error("has no vote yet")]
     Learner,
+    #[error("hears no leader")]
     Leaderless,
+    #[error("is catching up with its leader")]
     Behind,
+    #[error("has no link to another replica that runs")]
     Unlinked,
+    #[error("is on a disk that finishes no write or no read")]
     DiskHangs,
+    #[error("lacks changes that other nodes have")]
     OutOfDate,
+    #[error("waits for the cluster's level to rise; the log says why")]
     BelowFloor,
-}
-
-impl fmt::Display for Uncounted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Uncounted::Missing => "isn't created yet",
-            Uncounted::Installing => "waits for a snapshot, or is being filled from one",
-            Uncounted::Withdrawn => "takes no part in its Raft group; the log says why",
-            Uncounted::Learner => "has no vote yet",
-            Uncounted::Leaderless => "hears no leader",
-            Uncounted::Behind => "is catching up with its leader",
-            Uncounted::Unlinked => "has no link to another replica that runs",
-            Uncounted::DiskHangs => "is on a disk that finishes no write or no read",
-            Uncounted::OutOfDate => "lacks changes that other nodes have",
-            Uncounted::BelowFloor => "waits for the cluster's level to rise; the log says why",
-        })
-    }
 }
 
 /// How far a follower lags behind its leader.

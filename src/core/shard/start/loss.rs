@@ -5,8 +5,6 @@
 //! copy of the vote, which lies outside the group's folder, says how recent the vote file must be.
 //! Each may lag behind what it describes, but is never ahead. So a crash doesn't look like a loss.
 
-use std::fmt;
-
 use crate::journal::source::GroupFiles;
 use crate::replica::vote::VoteFile;
 use crate::shard::start::open::Replayed;
@@ -24,37 +22,26 @@ pub const CURE_ALONE: &str = "Put the Raft group's folder back as it was, or res
                               'hutong cluster recover' on the data directory";
 
 /// The part of a group's files that is lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Loss {
     /// The whole folder of the group is lost, with its vote and its journal.
+    #[error("its files are missing, or older than the rest")]
     Folder,
     /// Only the vote file is lost, as far as is known.
+    #[error("its vote file is missing, damaged, or older than the rest")]
     Vote,
     /// The last entries of the journal are lost.
+    #[error(
+        "its journal ends at position {end}, and was on disk up to {flushed}: the last segment is \
+         missing, damaged, or older than the rest"
+    )]
     Tail { end: Position, flushed: Position },
     /// All segments of the journal are lost.
+    #[error("all of its segments are missing")]
     Journal,
     /// The checkpoint is lost, and its state can't be rebuilt from the journal.
+    #[error("its checkpoint is missing or damaged, and the journal alone doesn't tell its state")]
     Checkpoint,
-}
-
-impl fmt::Display for Loss {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Loss::Folder => f.write_str("its files are missing, or older than the rest"),
-            Loss::Vote => f.write_str("its vote file is missing, damaged, or older than the rest"),
-            Loss::Tail { end, flushed } => write!(
-                f,
-                "its journal ends at position {end}, and was on disk up to {flushed}: the last \
-                 segment is missing, damaged, or older than the rest"
-            ),
-            Loss::Journal => f.write_str("all of its segments are missing"),
-            Loss::Checkpoint => f.write_str(
-                "its checkpoint is missing or damaged, and the journal alone doesn't tell its \
-                 state",
-            ),
-        }
-    }
 }
 
 /// The vote of a group, if its file is whole and as new as the copy.
