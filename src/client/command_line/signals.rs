@@ -13,9 +13,7 @@ use nix::sys::signal::{SigSet, Signal};
 /// # Errors
 /// The system refused.
 pub fn stop_on_signal(stop: Arc<AtomicBool>) -> anyhow::Result<()> {
-    let mut signals = SigSet::empty();
-    signals.add(Signal::SIGINT);
-    signals.add(Signal::SIGTERM);
+    let signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]);
     signals.thread_block().context("can't hold signals back")?;
     thread::Builder::new()
         .name("signals".into())

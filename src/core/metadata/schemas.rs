@@ -106,10 +106,9 @@ impl Catalog {
             config: BTreeMap::from(settings.map(|(name, value)| (name.into(), value.into()))),
             down,
         };
-        match self.check(&command) {
-            Ok(()) => Ok(command),
-            Err(why) => Err(format!("topic {SCHEMAS_TOPIC} can't be created: {why}")),
-        }
+        self.check(&command)
+            .map_err(|why| format!("topic {SCHEMAS_TOPIC} can't be created: {why}"))?;
+        Ok(command)
     }
 
     /// How often the cluster has begun anew from a backup, a copy or its last node. Each time it

@@ -610,10 +610,7 @@ fn ready_line(config: &Config, first: SocketAddr) -> String {
 /// Blocks SIGTERM, SIGINT and SIGHUP in this thread and those it starts. They wait until a thread
 /// asks for them.
 fn block_signals() -> Result<SigSet> {
-    let mut signals = SigSet::empty();
-    signals.add(Signal::SIGTERM);
-    signals.add(Signal::SIGINT);
-    signals.add(Signal::SIGHUP);
+    let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP]);
     signals.thread_block().context("can't block signals")?;
     Ok(signals)
 }

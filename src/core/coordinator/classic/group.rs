@@ -244,9 +244,7 @@ impl ClassicGroup {
         if let Some(instance) = &member.instance_id {
             self.instances.insert(instance.clone(), id.clone());
         }
-        if self.leader.is_none() {
-            self.leader = Some(id.clone());
-        }
+        self.leader.get_or_insert_with(|| id.clone());
         self.pending.remove(&id);
         self.members.insert(id, member);
     }

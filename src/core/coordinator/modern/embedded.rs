@@ -13,7 +13,7 @@
 //! Numbers are big-endian. A string begins with its length as an i16. A list and user data begin
 //! with theirs as an i32, where -1 stands for null.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::partitions::{PartitionSet, TopicPartition};
 use super::topics::Topics;
@@ -168,15 +168,11 @@ impl<'a> EmbeddedReader<'a> {
     }
 
     fn i16(&mut self) -> Option<i16> {
-        let (head, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(i16::from_be_bytes(*head))
+        self.0.try_get_i16().ok()
     }
 
     fn i32(&mut self) -> Option<i32> {
-        let (head, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(i32::from_be_bytes(*head))
+        self.0.try_get_i32().ok()
     }
 
     fn text(&mut self) -> Option<&'a str> {

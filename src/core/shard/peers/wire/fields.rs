@@ -52,10 +52,7 @@ pub(crate) fn endpoints(reader: &mut PeerFields<'_>) -> Result<Endpoints, NotUnd
 }
 
 pub(crate) fn put_text(text: &str, out: &mut Vec<u8>) {
-    let mut end = text.len().min(TEXT_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
+    let end = text.floor_char_boundary(TEXT_BYTES_MAX);
     out.extend((end as u16).to_le_bytes());
     out.extend(&text.as_bytes()[..end]);
 }
