@@ -103,12 +103,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Connects to the first of these brokers that answers.
-    pub fn connect(bootstrap: &[Endpoint], timeout: Duration) -> anyhow::Result<Cluster> {
-        Cluster::connect_as(bootstrap, timeout, &Login::default())
-    }
-
-    /// Like [`connect`](Cluster::connect), with TLS and SASL as `login` has them.
+    /// Connects to the first of these brokers that answers, with TLS and SASL as `login` has them.
     pub fn connect_as(
         bootstrap: &[Endpoint],
         timeout: Duration,

@@ -236,7 +236,7 @@ fn a_controller_that_moved_is_looked_for_again() {
         }
     });
     *own_port.lock().unwrap() = i32::from(at.port);
-    let mut cluster = Cluster::connect(&[at], TIMEOUT).unwrap();
+    let mut cluster = Cluster::connect_as(&[at], TIMEOUT, &Default::default()).unwrap();
     let codes = |answer: &CreateTopicsResponse| {
         answer.topics.iter().map(|topic| topic.error_code).collect::<Vec<_>>()
     };

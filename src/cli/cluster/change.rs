@@ -229,7 +229,7 @@ impl Cluster<'_> {
     fn who_is_at(&self, host: &str, port: u16) -> anyhow::Result<(NodeId, ShardId)> {
         let client = match JournalClient::connect_by(&self.login.dialer(), host, port, "") {
             Err(error) if is_refusal(&error) => {
-                JournalClient::connect(host, port, "").or(Err(error))
+                JournalClient::connect_by(&Default::default(), host, port, "").or(Err(error))
             }
             client => client,
         }?;

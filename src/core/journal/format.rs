@@ -112,50 +112,34 @@ pub struct EntryHeader {
     pub body_bytes: u32,
 }
 
-/// The kind of data in a run, which is one part of an entry.
+/// The kind of data in a run, which is one part of an entry. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunKind {
     /// Record batches of one partition.
-    Records,
+    Records = 1,
     /// One command that changes the catalog. Only in group 0.
-    Command,
+    Command = 2,
     /// The log start of a partition moves to the run's base offset. It has no data.
-    LogStart,
+    LogStart = 3,
     /// Records about consumer groups.
-    Coordinator,
+    Coordinator = 4,
     /// The members of the group from this entry on.
-    Members,
+    Members = 5,
     /// Records about transactions.
-    Transactions,
+    Transactions = 6,
     /// Records about queues.
-    Queues,
+    Queues = 7,
     /// Zeros that fill up an entry, so that its next run begins at the boundary of a disk block.
-    Padding,
+    Padding = 8,
     /// Records about the packs in a bucket.
-    Packs,
+    Packs = 9,
     /// Records about partitions that move to or from this group.
-    Moves,
+    Moves = 10,
     /// The arrival times of records whose own timestamps were already old when they arrived.
-    ArrivalTimes,
+    ArrivalTimes = 11,
 }
 
 impl RunKind {
-    fn code(self) -> u32 {
-        match self {
-            RunKind::Records => 1,
-            RunKind::Command => 2,
-            RunKind::LogStart => 3,
-            RunKind::Coordinator => 4,
-            RunKind::Members => 5,
-            RunKind::Transactions => 6,
-            RunKind::Queues => 7,
-            RunKind::Padding => 8,
-            RunKind::Packs => 9,
-            RunKind::Moves => 10,
-            RunKind::ArrivalTimes => 11,
-        }
-    }
-
     fn from_code(code: u32) -> Option<RunKind> {
         [
             RunKind::Records,
@@ -171,7 +155,7 @@ impl RunKind {
             RunKind::ArrivalTimes,
         ]
         .into_iter()
-        .find(|kind| kind.code() == code)
+        .find(|kind| *kind as u32 == code)
     }
 }
 
@@ -211,7 +195,7 @@ impl Run {
     }
 
     fn write(&self, into: &mut [u8]) {
-        into[0..4].copy_from_slice(&self.kind.code().to_le_bytes());
+        into[0..4].copy_from_slice(&(self.kind as u32).to_le_bytes());
         into[4..8].copy_from_slice(&self.partition.0.to_le_bytes());
         into[8..12].copy_from_slice(&self.bytes.to_le_bytes());
         into[12..16].copy_from_slice(&self.batches.to_le_bytes());

@@ -12,8 +12,9 @@ use hutong_protocol::kafka::record_batch::{
     BatchHeader, BatchProducer, CODEC_NONE, CODEC_ZSTD, NewHeader, NewRecord, build_full_batch,
 };
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
-use hutong_protocol::limits::STORED_BATCH_BYTES_MAX;
-use hutong_protocol::limits::{ENTRY_BYTES_TARGET, PRODUCE_DECOMPRESSED_BYTES_MAX};
+use hutong_protocol::limits::{
+    ENTRY_BYTES_TARGET, PRODUCE_DECOMPRESSED_BYTES_MAX, STORED_BATCH_BYTES_MAX,
+};
 use hutong_protocol::model::ids::PartitionKey;
 
 /// The most offsets that one batch of dead letters covers.

@@ -31,9 +31,10 @@ use crate::shared::responses::{JSON, refused_with};
 use hutong_client::cluster::Key;
 use hutong_client::json::print;
 use hutong_client::position::Position;
-use hutong_client::records::FETCH_DECOMPRESSED_BYTES_MAX;
 use hutong_client::records::leaders::TopicIds;
-use hutong_client::records::{FetchOptions, Fetched, fetch_request, fetched};
+use hutong_client::records::{
+    FETCH_DECOMPRESSED_BYTES_MAX, FetchOptions, Fetched, fetch_request, fetched,
+};
 use hutong_client::topic::offsets::{EARLIEST, LATEST};
 use hutong_node::http::{Refusal, Response};
 use hutong_protocol::kafka::error_code::ErrorCode;

@@ -10,10 +10,9 @@
 
 use hutong_protocol::limits::{
     COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, FETCHED_PARTITION_BYTES, GROUPS_MAX,
-    JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, PARTITIONS_FRAME_BYTES_MAX, READ_CHUNK_BYTES,
-    READ_CHUNKS_KEPT,
+    JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, PACKS_IN_FLIGHT_MAX, PARTITIONS_FRAME_BYTES_MAX,
+    PackSizes, READ_CHUNK_BYTES, READ_CHUNKS_KEPT,
 };
-use hutong_protocol::limits::{PACKS_IN_FLIGHT_MAX, PackSizes};
 
 pub(super) const MIB: usize = 1 << 20;
 /// The smallest journal cache. It must have room for the entries that are being written.

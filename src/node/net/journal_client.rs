@@ -37,16 +37,8 @@ pub struct JournalClient {
 }
 
 impl JournalClient {
-    /// Connects to any shard of a node. The node must belong to the cluster with this id, unless
-    /// the id is empty.
-    ///
-    /// # Errors
-    /// A message that names the address.
-    pub fn connect(host: &str, port: u16, cluster_id: &str) -> Result<JournalClient> {
-        JournalClient::connect_by(&Dialer::default(), host, port, cluster_id)
-    }
-
-    /// Like [`JournalClient::connect`], with all streams from `dialer`.
+    /// Connects to any shard of a node, with all streams from `dialer`. The node must belong to the
+    /// cluster with this id, unless the id is empty.
     ///
     /// # Errors
     /// A message that names the address.

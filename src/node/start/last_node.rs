@@ -8,9 +8,8 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow};
 
 use crate::data_dir::folders::DirectorySurvey;
-use crate::data_dir::mark;
 use crate::data_dir::{
-    DataDir, GONE, Missing, dense_of_name, group_dir, known_nodes, names_in, replace_file,
+    DataDir, GONE, Missing, dense_of_name, group_dir, known_nodes, mark, names_in, replace_file,
     segment_of_name,
 };
 use crate::disk::segment_source::DirSource;

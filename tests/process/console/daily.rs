@@ -274,7 +274,8 @@ fn sizes_and_offsets_are_told_of_more_topics_than_fit_into_a_request() {
     assert!(listed.as_array().unwrap().iter().all(|topic| topic["bytes"].is_u64()));
     assert!(listed[names.len() - 1]["bytes"].as_u64() > Some(300));
 
-    let mut cluster = Cluster::connect(&[at.parse().unwrap()], LONG_PATIENCE).unwrap();
+    let mut cluster =
+        Cluster::connect_as(&[at.parse().unwrap()], LONG_PATIENCE, &Default::default()).unwrap();
     let topics = cluster.metadata(Some(&names)).unwrap().topics;
     let ends = offsets(&mut cluster, &topics);
     assert!(ends.len() == names.len() && ends.values().all(Result::is_ok));

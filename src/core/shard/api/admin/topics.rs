@@ -15,10 +15,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::metadata::legacy;
 use crate::metadata::name::is_reserved;
 use crate::metadata::{
-    Applied, CatalogError, Command, ForAllTopics, Requested, TopicConfig, TrashChange,
+    Applied, CatalogError, Command, ForAllTopics, Requested, TopicConfig, TrashChange, legacy,
 };
 use crate::shard::api::admin::configs::{no_value, source_number};
 use crate::shard::api::admin::{

@@ -45,9 +45,8 @@ use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::authorized_operations::{GROUP_OPERATIONS, told_if};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
-use hutong_protocol::limits::RETENTION_INTERVAL;
 use hutong_protocol::limits::{
-    CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MemorySizes,
+    CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MemorySizes, RETENTION_INTERVAL,
 };
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Now, Time};
