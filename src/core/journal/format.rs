@@ -113,7 +113,8 @@ pub struct EntryHeader {
 }
 
 /// The kind of data in a run, which is one part of an entry. The numbers are stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::FromRepr)]
+#[repr(u32)]
 pub enum RunKind {
     /// Record batches of one partition.
     Records = 1,
@@ -137,26 +138,6 @@ pub enum RunKind {
     Moves = 10,
     /// The arrival times of records whose own timestamps were already old when they arrived.
     ArrivalTimes = 11,
-}
-
-impl RunKind {
-    fn from_code(code: u32) -> Option<RunKind> {
-        [
-            RunKind::Records,
-            RunKind::Command,
-            RunKind::LogStart,
-            RunKind::Coordinator,
-            RunKind::Members,
-            RunKind::Transactions,
-            RunKind::Queues,
-            RunKind::Padding,
-            RunKind::Packs,
-            RunKind::Moves,
-            RunKind::ArrivalTimes,
-        ]
-        .into_iter()
-        .find(|kind| *kind as u32 == code)
-    }
 }
 
 /// A line in an entry's directory. It describes what the entry has for one partition.
@@ -206,7 +187,7 @@ impl Run {
 
     fn read(bytes: &[u8]) -> Option<Run> {
         Some(Run {
-            kind: RunKind::from_code(u32_at(bytes, 0))?,
+            kind: RunKind::from_repr(u32_at(bytes, 0))?,
             partition: PartitionKey(u32_at(bytes, 4)),
             bytes: u32_at(bytes, 8),
             batches: u32_at(bytes, 12),

@@ -72,7 +72,7 @@ pub fn acknowledgements<'a>(
         }
         let mut start = first;
         for run in numbers.chunk_by(|number, next| number == next) {
-            let verdict = Verdict::from_number(run[0]);
+            let verdict = Verdict::from_repr(run[0]);
             let verdict = verdict.ok_or(invalid("An acknowledgement has an unknown type."))?;
             if verdict == Verdict::Renew && !is_renewal {
                 return Err(invalid("A request that renews locks must have IsRenewAck."));

@@ -89,10 +89,6 @@ pub trait Core {
     fn poll_output(&mut self) -> Option<Output>;
     /// See [`Shard::next_deadline`].
     fn next_deadline(&self) -> Option<Time>;
-    /// See [`Shard::released`].
-    fn released(&self) -> u64 {
-        0
-    }
     /// The shard, for answering questions about its state.
     fn shard(&self) -> Option<&Shard> {
         None
@@ -112,9 +108,6 @@ impl Core for Shard {
     fn next_deadline(&self) -> Option<Time> {
         Shard::next_deadline(self)
     }
-    fn released(&self) -> u64 {
-        Shard::released(self)
-    }
     fn shard(&self) -> Option<&Shard> {
         Some(self)
     }
@@ -133,7 +126,7 @@ pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl F
         for input in inputs.drain(..) {
             core.handle(now, input);
         }
-        let released = core.released();
+        let released = core.shard().map_or(0, Shard::released);
         core.advance(now);
         while let Some(output) = core.poll_output() {
             match output {
@@ -156,7 +149,7 @@ pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl F
             io.cache.borrow_mut().end_turn(|| shard.cache_use(now.time));
             io.access.borrow_mut().follow(shard);
         }
-        busy += io.end_outputs(now.time, core.released() - released);
+        busy += io.end_outputs(now.time, core.shard().map_or(0, Shard::released) - released);
         if io.inbox.take_more_to_read() || busy > BUSY_MAX {
             busy = Duration::ZERO;
             let_io_in().await;

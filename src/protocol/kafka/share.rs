@@ -34,7 +34,8 @@ pub const OPENING_EPOCH: i32 = 0;
 pub const CLOSING_EPOCH: i32 = -1;
 
 /// A consumer's acknowledgement of a record, with the numbers of Kafka's acknowledge types.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::FromRepr)]
+#[repr(i8)]
 pub enum Verdict {
     /// There is no record at the offset.
     Gap = 0,
@@ -46,15 +47,6 @@ pub enum Verdict {
     Reject = 3,
     /// The consumer needs more time for the record.
     Renew = 4,
-}
-
-impl Verdict {
-    /// The verdict with this number on the wire.
-    pub fn from_number(number: i8) -> Option<Verdict> {
-        let all =
-            [Verdict::Gap, Verdict::Accept, Verdict::Release, Verdict::Reject, Verdict::Renew];
-        all.get(usize::try_from(number).ok()?).copied()
-    }
 }
 
 /// The fields that version 2 adds to a request.

@@ -3,7 +3,19 @@
 /// When the response to a produce request is sent.
 ///
 /// On a single node, `Replicated` equals `Received`, and `Durable` equals `Flushed`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    strum::EnumString,
+    strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "kebab-case")]
 pub enum AckLevel {
     /// No response at all. Kafka `acks=0`.
     OneWay,
@@ -40,18 +52,6 @@ impl AckLevel {
 
     /// The name used in topic settings, metrics and logs.
     pub fn name(self) -> &'static str {
-        match self {
-            AckLevel::OneWay => "one-way",
-            AckLevel::Received => "received",
-            AckLevel::Flushed => "flushed",
-            AckLevel::Replicated => "replicated",
-            AckLevel::Durable => "durable",
-        }
-    }
-
-    /// The level with this name, if there is one.
-    pub fn from_name(name: &str) -> Option<AckLevel> {
-        let mut all = [AckLevel::OneWay].into_iter().chain(AckLevel::WITH_RESPONSE);
-        all.find(|ack_level| ack_level.name() == name)
+        self.into()
     }
 }

@@ -6,7 +6,7 @@
 /// The cause of a refusal. A cause only gets a code if some program decides by it.
 ///
 /// The numbers are sent in the peer protocol. They never change, and none is used again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::FromRepr)]
 #[repr(u8)]
 pub enum RefusalCode {
     /// Any other cause, including those that only a later release knows. The receiver shows the
@@ -37,19 +37,7 @@ pub enum RefusalCode {
 impl RefusalCode {
     /// The code with this number, or `Other` if this release doesn't know the number.
     pub fn from_number(number: u8) -> RefusalCode {
-        match number {
-            1 => RefusalCode::OtherDirectory,
-            2 => RefusalCode::FoundsAgain,
-            3 => RefusalCode::NoMajority,
-            4 => RefusalCode::NoController,
-            5 => RefusalCode::LayoutChanged,
-            6 => RefusalCode::HasLeft,
-            7 => RefusalCode::BeingRemoved,
-            8 => RefusalCode::StillNeeded,
-            9 => RefusalCode::ShardsUnknown,
-            10 => RefusalCode::NodeUnreachable,
-            _ => RefusalCode::Other,
-        }
+        RefusalCode::from_repr(number).unwrap_or(RefusalCode::Other)
     }
 
     /// The refusal of an admin call with this code and this reason.

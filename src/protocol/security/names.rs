@@ -22,7 +22,8 @@ pub fn is_user_name(name: &str) -> bool {
 }
 
 /// How the connections of a listener are secured.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 pub enum Protocol {
     #[default]
     Plaintext,
@@ -38,12 +39,7 @@ impl Protocol {
 
     /// The name in Kafka's settings.
     pub fn name(self) -> &'static str {
-        match self {
-            Protocol::Plaintext => "PLAINTEXT",
-            Protocol::Ssl => "SSL",
-            Protocol::SaslPlaintext => "SASL_PLAINTEXT",
-            Protocol::SaslSsl => "SASL_SSL",
-        }
+        self.into()
     }
 
     /// The protocol with this name, in any letter case.

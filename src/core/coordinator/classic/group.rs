@@ -12,7 +12,7 @@ use crate::coordinator::record::{ClassicMember, ClassicState, millis};
 use hutong_protocol::model::time::Time;
 
 /// The state of a group.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum ClassicGroupState {
     /// The group has no members.
     #[default]
@@ -28,12 +28,7 @@ pub enum ClassicGroupState {
 impl ClassicGroupState {
     /// The name that Kafka's tools use.
     pub fn name(self) -> &'static str {
-        match self {
-            ClassicGroupState::Empty => "Empty",
-            ClassicGroupState::PreparingRebalance => "PreparingRebalance",
-            ClassicGroupState::CompletingRebalance => "CompletingRebalance",
-            ClassicGroupState::Stable => "Stable",
-        }
+        self.into()
     }
 }
 

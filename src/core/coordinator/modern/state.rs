@@ -11,7 +11,7 @@ use super::partitions::{PartitionSet, TopicPartition};
 use super::record::ModernRecord;
 
 /// The state of a group, by the names of Kafka's tools.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum GroupState {
     /// The consumer group has no members.
     Empty,
@@ -29,13 +29,7 @@ pub enum GroupState {
 impl GroupState {
     /// The name in ListGroups and ConsumerGroupDescribe.
     pub fn name(self) -> &'static str {
-        match self {
-            GroupState::Empty => "Empty",
-            GroupState::Assigning => "Assigning",
-            GroupState::Reconciling => "Reconciling",
-            GroupState::Stable => "Stable",
-            GroupState::Dead => "Dead",
-        }
+        self.into()
     }
 }
 

@@ -380,10 +380,10 @@ impl TopicConfig {
             (TIMESTAMP_BEFORE_MAX_MS, Value::Number(ms)) => self.timestamp_before_max_ms = ms,
             (TIMESTAMP_AFTER_MAX_MS, Value::Number(ms)) => self.timestamp_after_max_ms = ms,
             (ACKS_ONE, Value::Text(level)) => {
-                self.acks_one = AckLevel::from_name(level).unwrap_or(self.acks_one);
+                self.acks_one = level.parse().unwrap_or(self.acks_one);
             }
             (ACKS_ALL, Value::Text(level)) => {
-                self.acks_all = AckLevel::from_name(level).unwrap_or(self.acks_all);
+                self.acks_all = level.parse().unwrap_or(self.acks_all);
             }
             (CHECK_COMPRESSED, Value::Boolean(check)) => self.check_compressed = check,
             (RETENTION_QUEUES, Value::Text(way)) => {

@@ -96,7 +96,8 @@ pub struct SettledMetrics {
 }
 
 /// The reason why a compacted partition isn't compacted further.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Waits {
     /// The partition's new records are still in the journal, and compaction only works on dense
     /// files.
@@ -124,17 +125,7 @@ pub enum Waits {
 impl Waits {
     /// The reason's name in the label of a metric.
     pub fn name(self) -> &'static str {
-        match self {
-            Waits::Settling => "settling",
-            Waits::Lag => "lag",
-            Waits::Ratio => "ratio",
-            Waits::Transaction => "transaction",
-            Waits::Members => "members",
-            Waits::Turn => "turn",
-            Waits::Space => "space",
-            Waits::Repair => "repair",
-            Waits::Bucket => "bucket",
-        }
+        self.into()
     }
 }
 
