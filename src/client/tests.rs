@@ -107,7 +107,7 @@ fn peer_then(mut reply: impl FnMut(&RequestHeader) -> Reply + Send + 'static) ->
 }
 
 fn ask(at: &Endpoint, timeout: Duration) -> Result<MetadataResponse, ClientError> {
-    Connection::open(at, timeout)?.send(&MetadataRequest::default())
+    Connection::open_as(at, timeout, &Default::default())?.send(&MetadataRequest::default())
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn each_request_goes_out_in_the_highest_common_version() {
         answer::<MetadataRequest>(header, 9, &body)
     });
     assert_eq!(ask(&at, TIMEOUT).unwrap().controller_id, 7);
-    let connection = Connection::open(&at, TIMEOUT).unwrap();
+    let connection = Connection::open_as(&at, TIMEOUT, &Default::default()).unwrap();
     assert_eq!(connection.version::<CreateTopicsRequest>().unwrap(), 7);
     let error = connection.version::<ApiVersionsRequest>().unwrap_err();
     assert!(error.to_string().contains("doesn't know ApiVersions"), "{error}");
@@ -134,7 +134,7 @@ fn an_old_broker_is_asked_again_in_version_0() {
         }
         _ => versions(header),
     });
-    Connection::open(&at, TIMEOUT).unwrap();
+    Connection::open_as(&at, TIMEOUT, &Default::default()).unwrap();
 }
 
 #[test]

@@ -141,12 +141,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects and asks for the API versions. Each later response must come within `timeout`.
-    pub fn open(at: &Endpoint, timeout: Duration) -> Result<Connection, ClientError> {
-        Connection::open_as(at, timeout, &Login::default())
-    }
-
-    /// Like [`open`](Connection::open), with TLS and SASL as `login` has them.
+    /// Connects with TLS and SASL as `login` has them, and asks for the API versions. Each later
+    /// response must come within `timeout`.
     pub fn open_as(
         at: &Endpoint,
         timeout: Duration,

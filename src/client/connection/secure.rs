@@ -52,7 +52,7 @@ pub(super) fn stream(
             Some(ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 ClientError::TimedOut { at, what: "the TLS handshake", timeout }
             }
-            _ if Connection::open(&at, PROBE_TIMEOUT).is_ok() => {
+            _ if Connection::open_as(&at, PROBE_TIMEOUT, &Login::default()).is_ok() => {
                 ClientError::Refused { at, why: TLS_UNWANTED.to_owned() }
             }
             _ => ClientError::Starting { at },
