@@ -1,5 +1,6 @@
 //! The command line.
 
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
@@ -7,11 +8,13 @@ use clap::Parser;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
 use crate::load::{self, Load, Table};
+use crate::quick::floor::node::NodeArgs;
 use crate::system::System;
 
 #[derive(Clone, Debug, Parser)]
 #[command(
     name = "hutong-compare",
+    disable_help_subcommand = true,
     about = "Hutong, Kafka and NATS under the same load, on the same CPUs and the same disk",
     after_long_help = "Needs mvn and a JDK 17 or later (for Kafka), go (for NATS), cc and \
                        librdkafka-dev, taskset, and 14 GB on the disk of --work-dir. Cloud volumes \
@@ -25,7 +28,7 @@ use crate::system::System;
 )]
 pub struct Args {
     /// Seconds of a round. With fewer than a load's own, it may not reach its steady state
-    /// [default: 1.5 to 10, by load]
+    /// [default: 1.5 to 10, by load; 3 with --quick]
     #[arg(long, value_name = "S", value_parser = seconds)]
     pub seconds: Option<f64>,
 
@@ -83,6 +86,27 @@ pub struct Args {
     /// Measure nothing: write the page anew from the results that are there
     #[arg(long)]
     pub render: bool,
+
+    /// Compare Hutong's CPU time with that of a bare loop instead, under six loads, and count its
+    /// system calls, allocations, copies and page faults. Takes five minutes, root, cc and perf.
+    /// Data goes below TMPDIR, and nothing is saved
+    #[arg(long, conflicts_with_all = ["only", "systems", "tls", "transactions", "render"])]
+    #[arg(conflicts_with_all = ["out", "work_dir", "kafka_dir", "warmup"])]
+    pub quick: bool,
+
+    /// With --quick: send so many single records a second, and compare the p99.9
+    #[arg(long, value_name = "N", requires = "quick")]
+    pub rate: Option<NonZeroU32>,
+
+    #[command(subcommand)]
+    pub helper: Option<Helper>,
+}
+
+/// A process that the program starts from its own file.
+#[derive(Clone, Debug, clap::Subcommand)]
+pub enum Helper {
+    #[command(hide = true)]
+    FloorNode(NodeArgs),
 }
 
 impl Args {

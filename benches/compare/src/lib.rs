@@ -10,6 +10,8 @@
 //! load that fails for a system is written down with its reason. Processes, disks and data end with
 //! the run, also after an error or Ctrl-C.
 //!
+//! `quick` compares Hutong with a bare loop instead, and saves nothing.
+//!
 //! `bench` is the program `hutong-bench`, which makes other measurements with the same parts.
 
 mod args;
@@ -30,6 +32,7 @@ mod nats;
 mod newest;
 mod page;
 mod plot;
+mod quick;
 mod results;
 mod run;
 mod system;
@@ -44,7 +47,7 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::Parser;
 
-use args::Args;
+use args::{Args, Helper};
 use results::Results;
 
 /// As a shell has it for a run that Ctrl-C ended.
@@ -66,6 +69,13 @@ pub fn main() -> ExitCode {
 }
 
 fn compare(args: &Args) -> anyhow::Result<()> {
+    if let Some(Helper::FloorNode(node)) = &args.helper {
+        return quick::floor::node::serve(node);
+    }
+    if args.quick {
+        let this_program = std::env::current_exe().context("can't tell where this program is")?;
+        return bench::rig::within(|| quick::run(args, &this_program));
+    }
     let (docs, saved, others) = match &args.out {
         Some(out) if out != Path::new("docs") => (out.clone(), out.join("benchmarks"), Vec::new()),
         _ => ("docs".into(), "benches/results".into(), OTHER_PAGES.map(PathBuf::from).into()),

@@ -15,9 +15,9 @@ mod pairs;
 mod queues;
 mod rabbitmq;
 mod rates;
-mod rig;
+pub(crate) mod rig;
 mod settling;
-mod table;
+pub(crate) mod table;
 mod tls;
 mod turns;
 

@@ -206,13 +206,22 @@ impl Node {
 
     /// The first series of a metric that has this label, or NaN.
     pub fn metric(&self, name: &str, label: &str) -> Result<f64> {
+        Ok(self.series(name, label)?.first().copied().unwrap_or(f64::NAN))
+    }
+
+    /// The sum of all series of a metric.
+    pub fn metric_sum(&self, name: &str) -> Result<f64> {
+        Ok(self.series(name, "")?.iter().sum())
+    }
+
+    fn series(&self, name: &str, label: &str) -> Result<Vec<f64>> {
         let address = self.address("metrics at").context("a node serves no metrics")?;
         let mut socket = TcpStream::connect(address).with_context(|| self.how_it_ended())?;
         socket.set_read_timeout(Some(Duration::from_secs(30)))?;
         socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
         let page = read_to_string(socket).context("can't read the metrics of a node")?;
-        let line = page.lines().find(|line| line.starts_with(name) && line.contains(label));
-        Ok(line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).unwrap_or(f64::NAN))
+        let lines = page.lines().filter(|line| line.starts_with(name) && line.contains(label));
+        Ok(lines.filter_map(|line| line.rsplit(' ').next()?.parse().ok()).collect())
     }
 
     /// The journal's writes so far, and their bytes.
