@@ -381,14 +381,37 @@ fn a_reader_at_the_end_of_an_idle_partition_holds_nothing_until_records_come() {
     assert_eq!(load.catch_up(&mut waiting), 0);
 }
 
-#[test]
-fn records_without_a_reader_wait_for_a_first_one_but_not_for_ever() {
+/// A load whose first consumer has come late, has read from the disk, and is long gone.
+fn after_a_late_consumer() -> Load {
     let mut load = Load::new(1);
     load.run(12, &mut []);
-    let mut first = load.consumer(0);
-    assert_eq!(load.catch_up(&mut first), 0);
+    assert_eq!(load.cluster.cache_use(0).older_bytes, 0, "nobody is expected");
+    let mut late = load.consumer(0);
+    assert!(load.catch_up(&mut late) > 0);
+    load.cluster.pass_until(6000, |_| false);
+    load.cluster.hang_up(late.connection);
+    load.cluster.pass_until(60_000, |_| false);
+    load
+}
 
-    let mut load = Load::new(1);
+#[test]
+fn records_without_a_reader_stay_only_for_an_hour_after_a_consumer_has_come_late() {
+    let mut load = after_a_late_consumer();
+    let from = load.end;
+    load.run(12, &mut []);
+    let mut first = load.consumer(from);
+    assert_eq!(load.catch_up(&mut first), 0);
+    load.cluster.hang_up(first.connection);
+
+    load.cluster.skip_ms(3_600_000);
+    load.cluster.pass_until(30_000, |_| false);
+    load.run(12, &mut []);
+    assert_eq!(load.cluster.cache_use(0).older_bytes, 0);
+}
+
+#[test]
+fn records_without_a_reader_wait_for_a_first_one_but_not_for_ever() {
+    let mut load = after_a_late_consumer();
     load.run(30, &mut []);
     assert!((12..=15).contains(&load.seconds()), "{}", load.seconds());
     assert_eq!(load.cluster.cache_use(0).needed_bytes, 0);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::partition::Partition;
 use crate::shard::api::fetch::KnownReaders;
 use crate::shard::clients::connections::Connections;
-use crate::shard::storage::cache_needs::ShardReaders;
+use crate::shard::storage::cache_needs::{ReaderNeeds, ShardReaders};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
@@ -21,12 +21,7 @@ impl ShardReaders for CacheReaders<'_> {
         self.known.age = age;
     }
 
-    fn review(
-        &mut self,
-        partition: &Partition,
-        start: Position,
-        now: Time,
-    ) -> Option<Option<Position>> {
+    fn review(&mut self, partition: &Partition, start: Position, now: Time) -> Option<ReaderNeeds> {
         self.known.review(partition, start, self.connections, now)
     }
 

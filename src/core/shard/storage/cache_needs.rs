@@ -9,7 +9,7 @@
 //! | a consumer, a mirror, a queue or a move | a little before its next record |
 //! | a follower | the end of the follower's journal |
 //! | tiered storage | the first record that isn't uploaded |
-//! | a first consumer that may yet connect | some seconds back, if memory is free |
+//! | a first consumer, if one has lately come late | some seconds back, if memory is free |
 //! | settle jobs that will copy small runs | the journal's start, if memory is free |
 //!
 //! If an option sets the size of the cache, the cache keeps all records that aren't deleted.
@@ -49,6 +49,9 @@ const UNREAD_DIVISOR: u64 = 4;
 /// After records without a reader have been written for this long, no consumer is expected any
 /// more.
 const UNREAD_PATIENCE: Duration = Duration::from_secs(45);
+/// Fresh memory costs more CPU time than the write of a record does. So records without a reader
+/// only stay cached for this long after a first consumer has had to read such records from disk.
+const LATE_READER_MEMORY: Duration = Duration::from_secs(3600);
 /// If a shard's journals grow by more bytes a second than this, the disk has little time left for
 /// copying. Settling then keeps most segments as they are, so no entries are cached for a copy.
 const COPIED_RATE_MAX: u64 = 40 << 20;
@@ -70,20 +73,23 @@ pub(crate) trait ShardReaders {
     /// Sets how long entries stay cached for a reader. With `None`, no readers are tracked.
     fn set_age(&mut self, age: Option<Duration>);
 
-    /// The position of the first entry that a partition's readers need, among those from `start`
-    /// on. The outer `None` means that the partition has no reader.
-    fn review(
-        &mut self,
-        partition: &Partition,
-        start: Position,
-        now: Time,
-    ) -> Option<Option<Position>>;
+    /// What a partition's readers need of the cache, which begins at `start`. `None` if the
+    /// partition has no reader.
+    fn review(&mut self, partition: &Partition, start: Position, now: Time) -> Option<ReaderNeeds>;
 
     /// Forgets the readers of a partition.
     fn forget(&mut self, key: PartitionKey);
 
     /// Forgets the readers of all partitions that this round hasn't reviewed.
     fn end_round(&mut self);
+}
+
+/// What the readers of one partition need of the cache.
+pub(crate) struct ReaderNeeds {
+    /// The position of the first cached entry that a reader needs.
+    pub first: Option<Position>,
+    /// Whether a new reader has begun at records that the cache doesn't have.
+    pub has_late_reader: bool,
 }
 
 /// The state of a shard's scan for needed entries.
@@ -94,6 +100,8 @@ pub(crate) struct Needs {
     /// The scan of the group that the running round has reached. `None` between rounds.
     scan: Option<Scan>,
     histories: BTreeMap<RaftGroupId, History>,
+    /// Until when records without a reader stay cached for a first consumer.
+    late_readers_until: Time,
 }
 
 /// The results of scanning one group's partitions, so far.
@@ -107,6 +115,7 @@ struct Scan {
     /// Whether this node has lost the group's leadership since the last round.
     is_deposed: bool,
     has_readers: bool,
+    has_late_reader: bool,
     /// The end of the applied entries when the scan began. The scan says nothing about later ones.
     end: Position,
     /// The positions of the first cached record that isn't deleted (`first_live`), that a reader
@@ -189,6 +198,7 @@ impl Needs {
             is_over: false,
             is_deposed: std::mem::replace(&mut history.leads, leads) && !leads,
             has_readers: false,
+            has_late_reader: false,
             end,
             first_live: end,
             first_to_read: end,
@@ -225,8 +235,9 @@ impl Needs {
             scan.recent_bytes += bytes;
             scan.small_bytes += if bytes < (runs * SMALL_RUN_BYTES) as u64 { bytes } else { 0 };
             match readers.review(partition, start, now) {
-                Some(first) => {
+                Some(ReaderNeeds { first, has_late_reader }) => {
                     scan.has_readers = true;
+                    scan.has_late_reader |= has_late_reader;
                     scan.first_to_read = scan.first_to_read.min(first.unwrap_or(NOWHERE));
                 }
                 None => scan.unread_bytes += bytes,
@@ -258,7 +269,11 @@ impl Needs {
         let (for_records, spare_from) = match age {
             None => (Some(scan.first_undeleted(journal, now)), None),
             Some(age) => {
-                let unread = history.first_unread(scan, journal, now);
+                if scan.has_late_reader && history.unread_since.is_some() {
+                    self.late_readers_until = now + LATE_READER_MEMORY;
+                }
+                let unread =
+                    history.first_unread(scan, journal, now < self.late_readers_until, now);
                 if shard_rate <= COPIED_RATE_MAX {
                     history.expect_copy(scan, journal, size, age, now);
                 }
@@ -318,7 +333,13 @@ impl History {
 
     /// The position from which entries stay cached for a consumer that hasn't connected yet. `None`
     /// if no such consumer is expected, not even for future entries.
-    fn first_unread(&mut self, scan: &Scan, journal: &Journal, now: Time) -> Option<Position> {
+    fn first_unread(
+        &mut self,
+        scan: &Scan,
+        journal: &Journal,
+        readers_come_late: bool,
+        now: Time,
+    ) -> Option<Position> {
         let is_unread = scan.unread_bytes * UNREAD_DIVISOR >= scan.recent_bytes;
         let is_brisk = journal.recent_time(now) < UNREAD_TIME;
         let since = self.unread_since.unwrap_or(now);
@@ -326,7 +347,7 @@ impl History {
         match self.unread_since {
             Some(since) if now.since(since) >= UNREAD_PATIENCE => None,
             _ if !self.leads => None,
-            _ if is_unread => Some(journal.position_before(now, UNREAD_TIME)),
+            _ if is_unread => readers_come_late.then(|| journal.position_before(now, UNREAD_TIME)),
             _ => Some(scan.end),
         }
     }

@@ -15,6 +15,7 @@ use crate::shard::api::fetch::for_broker::ReadFor;
 use crate::shard::api::fetch::job::{Job, Purpose};
 use crate::shard::clients::connections::Connections;
 use crate::shard::read::progress::FetchPartition;
+use crate::shard::storage::cache_needs::ReaderNeeds;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey};
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
@@ -33,6 +34,8 @@ const REMEMBERED_TIMES: u32 = 10;
 /// connection, the second for an open one.
 const CLOSED_REMEMBERED_MIN: Duration = Duration::from_secs(5);
 const OPEN_REMEMBERED_MIN: Duration = Duration::from_secs(60);
+/// A reader counts as new for this long. That is longer than the pause between two reviews.
+const NEW_READER_TIME: Duration = Duration::from_secs(6);
 /// A reader counts as stopped if it hasn't fetched for this long.
 const STOPPED_AFTER: Duration = Duration::from_secs(2);
 /// When a consumer reconnects, the last long poll of its old connection may end this long after the
@@ -228,16 +231,15 @@ impl KnownReaders {
         }
     }
 
-    /// Forgets those readers of a partition that aren't expected to return. Returns `None` if the
-    /// partition has no readers left. Otherwise returns the first position in the journal cache
-    /// that they need, if there is one.
+    /// Forgets those readers of a partition that aren't expected to return. Returns what the
+    /// others need of the journal cache, or `None` if no reader is left.
     pub fn review(
         &mut self,
         partition: &Partition,
         cache_start: Position,
         connections: &Connections,
         now: Time,
-    ) -> Option<Option<Position>> {
+    ) -> Option<ReaderNeeds> {
         let age = self.age?;
         let places = self.partitions.get_mut(&partition.key)?;
         places.round = self.round;
@@ -262,7 +264,12 @@ impl KnownReaders {
             arrives.then_some(next)
         });
         let first = needs.min().and_then(|next| partition.index.first_cached(next, cache_start));
-        (!list.is_empty()).then_some(first)
+        let has_late_reader = list.iter().any(|place| {
+            now.since(place.began) < NEW_READER_TIME
+                && place.first < place.next
+                && !partition.index.is_cached(place.first, cache_start)
+        });
+        (!list.is_empty()).then_some(ReaderNeeds { first, has_late_reader })
     }
 
     /// Forgets the readers of a partition, since they have gone to another node.
