@@ -72,8 +72,8 @@ fn a_broker_ends_and_acknowledges_nothing_once_its_segment_is_replaced() {
     let copy = segment.with_extension("copy");
     std::fs::copy(&segment, &copy).unwrap();
     std::fs::rename(&copy, &segment).unwrap();
-    // A busy file is only checked once in a millisecond.
-    std::thread::sleep(Duration::from_millis(2));
+    // A busy file is only checked once in 20 ms.
+    std::thread::sleep(Duration::from_millis(21));
     let request = crate::raw::produce("t", 0, -1, batch_of(b"lost"));
     assert!(client.try_call(crate::raw::PRODUCE, &request).is_err(), "no answer comes");
     wait_until("the broker's end", PATIENCE, || broker.ended().is_some());

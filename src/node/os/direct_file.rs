@@ -32,7 +32,7 @@ pub(super) const STALLS_MAX: usize = 12;
 /// The shortest time between two checks whether another program has deleted a file that is being
 /// written. Each check costs a system call. The price of a longer interval is that the last writes
 /// before a pause stay unchecked.
-const NAME_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+const NAME_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A file that is open for direct I/O.
 pub struct DirectFile {
