@@ -66,10 +66,7 @@ impl Inbox {
     /// Ends the turn, and lets the readers of its inputs continue.
     pub(crate) fn end_turn(&self) {
         self.done.set(self.begun.get());
-        let waiters = std::mem::take(&mut *self.turn_waiters.borrow_mut());
-        for waiter in waiters {
-            waiter.wake();
-        }
+        self.turn_waiters.borrow_mut().drain(..).for_each(Waker::wake);
     }
 
     /// Whether a connection has filled its read buffer since the previous call.

@@ -12,7 +12,7 @@ use nix::errno::Errno;
 use nix::libc::{POLLIN, POLLOUT};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockType, SockaddrStorage, accept4, connect, getsockopt,
-    recv, sendmsg, socket, sockopt,
+    recv, send, sendmsg, socket, sockopt,
 };
 
 use super::executor::{self, Op, Timer};
@@ -145,8 +145,10 @@ impl Stream {
     ) -> Poll<io::Result<usize>> {
         let socket = &self.socket;
         let flags = MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL;
-        self.writing.poll(context, socket, POLLOUT, || {
-            sendmsg::<()>(socket.as_raw_fd(), pieces, &[], flags, None)
+        self.writing.poll(context, socket, POLLOUT, || match pieces {
+            // The kernel needn't copy a header and a list of pieces for this call.
+            [only] => send(socket.as_raw_fd(), only, flags),
+            _ => sendmsg::<()>(socket.as_raw_fd(), pieces, &[], flags, None),
         })
     }
 }

@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::trust::Trust;
@@ -137,8 +135,6 @@ pub struct Link {
     pub trust: Trust,
     pub outstanding: Outstanding<Purpose>,
     pub incoming: Incoming,
-    /// Frames that have arrived but weren't handled yet.
-    pub received: Vec<Bytes>,
     pub last_heard: Time,
     /// Whether the large request that tests this link for a wrong MTU has no answer yet.
     pub is_probing: bool,
@@ -171,7 +167,6 @@ impl Link {
             trust: Trust::NONE,
             outstanding: Outstanding::new(PEER_REQUESTS_MAX),
             incoming: Incoming::default(),
-            received: Vec::new(),
             last_heard: now,
             is_probing: false,
             leaves_at: None,

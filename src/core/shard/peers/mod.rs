@@ -114,8 +114,8 @@ pub struct Peers {
     refused: Refused,
     /// `None` unless this node has founded its cluster from an empty data directory.
     founder: Option<Founder>,
-    /// Connections with frames that weren't handled yet.
-    heard: Vec<ConnectionId>,
+    /// The frames that weren't handled yet, by their connections.
+    heard: VecDeque<(ConnectionId, Bytes)>,
     /// Connections that the other side or the network has closed.
     gone: Vec<ConnectionId>,
     /// Connections with something to send.
@@ -190,7 +190,7 @@ impl Peers {
             events: Vec::new(),
             refused: Refused::default(),
             founder: None,
-            heard: Vec::new(),
+            heard: VecDeque::new(),
             gone: Vec::new(),
             dirty: BTreeSet::new(),
             closing: Vec::new(),
@@ -294,9 +294,8 @@ impl Peers {
         let mut link = Link::new(None, self.unsent_bytes_max, now);
         link.trust = trust;
         self.metrics.received_bytes += frame.len() as u64;
-        link.received.push(frame);
         self.links.insert(connection, link);
-        self.heard.push(connection);
+        self.heard.push_back((connection, frame));
     }
 
     /// Frames have arrived on a connection.
@@ -304,8 +303,7 @@ impl Peers {
         if let Some(link) = self.links.get_mut(&connection) {
             link.last_heard = now;
             self.metrics.received_bytes += frames.len() as u64;
-            link.received.push(frames);
-            self.heard.push(connection);
+            self.heard.push_back((connection, frames));
         }
     }
 
@@ -432,17 +430,12 @@ impl Peers {
     /// Handles all frames that have arrived, dials where that is due, and closes connections that
     /// are silent for too long.
     pub fn advance(&mut self, now: Time, outputs: &mut VecDeque<Output>) {
-        for connection in std::mem::take(&mut self.heard) {
-            let Some(link) = self.links.get_mut(&connection) else { continue };
-            for frames in std::mem::take(&mut link.received) {
-                if let Err(problem) = self.take_frames(connection, &frames, now) {
-                    self.note(format!(
-                        "closed the connection to {}: {problem}",
-                        self.who(connection)
-                    ));
-                    self.close(connection, now);
-                    break;
-                }
+        while let Some((connection, frames)) = self.heard.pop_front() {
+            if self.links.contains_key(&connection)
+                && let Err(problem) = self.take_frames(connection, &frames, now)
+            {
+                self.note(format!("closed the connection to {}: {problem}", self.who(connection)));
+                self.close(connection, now);
             }
         }
         for connection in std::mem::take(&mut self.gone) {
@@ -489,9 +482,16 @@ impl Peers {
         std::mem::take(&mut self.events)
     }
 
+    /// Takes back the emptied list of `take_events`, so that the next turn needn't allocate one.
+    pub(crate) fn reuse(&mut self, list: Vec<PeerEvent>) {
+        if self.events.is_empty() {
+            self.events = list;
+        }
+    }
+
     /// Adds the outputs that send all pending data, one write per connection.
     pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output>) {
-        for connection in std::mem::take(&mut self.dirty) {
+        while let Some(connection) = self.dirty.pop_first() {
             let Some(link) = self.links.get_mut(&connection) else { continue };
             let parts = link.take_parts();
             if !parts.is_empty() {

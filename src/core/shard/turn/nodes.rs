@@ -97,9 +97,11 @@ impl Shard {
 
     fn hear_peers(&mut self, now: Now) {
         self.peers.advance(now.time, &mut self.outputs);
-        for event in self.peers.take_events() {
+        let mut events = self.peers.take_events();
+        for event in events.drain(..) {
             self.on_peer_event(event, now);
         }
+        self.peers.reuse(events);
     }
 
     pub(crate) fn do_catch_up(&mut self, index: GroupIndex, work: Vec<CatchUpWork>, now: Now) {

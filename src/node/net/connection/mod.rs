@@ -36,6 +36,7 @@ const PROGRESS_BYTES_CONTENDED: usize = 64 << 10;
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most pieces of responses in one write.
 const WRITE_PIECES_MAX: usize = 256;
+const WRITE_PIECES_USUAL: usize = 8;
 
 /// The time that a connection over the limit of clients gets to prove that it is from another node.
 #[derive(Clone, Copy)]
@@ -411,17 +412,27 @@ impl Connection {
         if self.dead.get() {
             return Poll::Ready(Err(Ended));
         }
+        // Most writes have few pieces, and a long list would take time to initialize.
+        let written = match self.queue.borrow().len() {
+            ..=WRITE_PIECES_USUAL => self.write_pieces::<WRITE_PIECES_USUAL>(context),
+            _ => self.write_pieces::<WRITE_PIECES_MAX>(context),
+        };
+        written.map_err(|error| self.broken(io, &error))
+    }
+
+    /// Writes from the first `COUNT` parts of the queue.
+    fn write_pieces<const COUNT: usize>(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Poll<std::io::Result<usize>> {
         let queue = self.queue.borrow();
-        let mut pieces = [IoSlice::new(&[]); WRITE_PIECES_MAX];
-        let mut used = 0;
+        let mut pieces = [IoSlice::new(&[]); COUNT];
         let mut skip = self.sent_of_first.get();
-        for part in queue.iter().take(WRITE_PIECES_MAX) {
-            pieces[used] = IoSlice::new(&bytes_of(part)[skip..]);
+        for (piece, part) in pieces.iter_mut().zip(queue.iter()) {
+            *piece = IoSlice::new(&bytes_of(part)[skip..]);
             skip = 0;
-            used += 1;
         }
-        let mut transport = self.transport.borrow_mut();
-        transport.poll_write(context, &pieces[..used]).map_err(|error| self.broken(io, &error))
+        self.transport.borrow_mut().poll_write(context, &pieces[..queue.len().min(COUNT)])
     }
 
     /// Logs an error of TLS. Errors of the socket are everyday events, and aren't logged.
