@@ -25,6 +25,7 @@ mod fetch_sessions;
 mod floor;
 mod full_disks;
 mod full_follower;
+mod group_commit;
 mod growth;
 mod journal_sizes;
 mod kept;

@@ -308,19 +308,31 @@ impl Log {
     /// such entry is enough. The requests that arrive meanwhile form the next entry together
     /// (`journal/writes`).
     pub(crate) fn has_enough_under_way(&self) -> bool {
-        let enough = if self.queue.hurries() {
+        self.has_under_way(if self.queue.hurries() {
             JOURNAL_ENTRIES_IN_FLIGHT_MAX
         } else if self.queue.bytes() >= JOURNAL_WRITE_BYTES_ENOUGH {
             JOURNAL_WRITES_IN_FLIGHT_MAX
         } else {
             1
-        };
-        let at = self.entries.len().checked_sub(enough);
+        })
+    }
+
+    /// Whether at least `count` entries are neither on this node's disk nor committed yet.
+    pub(crate) fn has_under_way(&self, count: usize) -> bool {
+        let at = self.entries.len().checked_sub(count);
         // A committed entry doesn't count among those that still wait for a disk, although it stays
         // in `entries` until it is applied later in this turn.
         at.and_then(|at| self.entries.get(at)).is_some_and(|entry| {
             entry.end > self.progress.flush && entry.index > self.replica.committed_index()
         })
+    }
+
+    /// Whether the next entry is due now, even if other groups have entries under way.
+    pub(crate) fn has_urgent_entry(&self) -> bool {
+        let is_urgent = self.queue.hurries()
+            || self.queue.bytes() >= JOURNAL_WRITE_BYTES_ENOUGH
+            || !self.control.is_empty();
+        is_urgent && !self.has_enough_under_way()
     }
 
     /// Whether producers must wait for the followers, because the entries that aren't committed

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use crate::coordinator::Coordinator;
+use crate::shard::log::Log;
 use crate::shard::log::request_queue::QueuedRequests;
 use crate::shard::replication::{Activity, RaftGroup};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_group};
@@ -31,14 +32,22 @@ pub struct RaftGroups {
     places: Vec<Option<u32>>,
     /// When Raft's clock ticks next.
     pub(crate) next_tick: Time,
+    /// Whether the queued requests of all groups stay queued in this turn. See `pace_entries`.
+    holds_requests: bool,
 }
 
 impl RaftGroups {
     /// Creates the list of a shard's groups.
     pub fn new(shard: ShardId, shards: u16, groups: Vec<RaftGroup>, now: Time) -> RaftGroups {
         let next_tick = now + RAFT_TICK;
-        let mut made =
-            RaftGroups { shard, shards, groups: Vec::new(), places: Vec::new(), next_tick };
+        let mut made = RaftGroups {
+            shard,
+            shards,
+            groups: Vec::new(),
+            places: Vec::new(),
+            next_tick,
+            holds_requests: false,
+        };
         groups.into_iter().for_each(|group| made.insert(group));
         made
     }
@@ -97,13 +106,32 @@ impl RaftGroups {
         &mut self.groups[index.0]
     }
 
+    /// Group commit across the shard: decides whether this turn makes entries of small requests.
+    ///
+    /// They wait while any group that this node leads has an entry under way, unless some group
+    /// makes an entry anyway. So the groups make their entries in the same turn. These then share
+    /// their messages to each node, and the system call that begins their writes. The wait ends at
+    /// the latest when this node's disk has written the entries, whatever other nodes do.
+    pub(crate) fn pace_entries(&mut self) {
+        let active = self.groups.iter().filter(|group| !group.is_idle());
+        let led = active.map(|group| &group.log).filter(|log| log.is_serving());
+        self.holds_requests =
+            led.clone().any(|log| log.has_under_way(1)) && !led.clone().any(Log::has_urgent_entry);
+    }
+
+    /// Whether a group may make an entry in this turn.
+    pub(crate) fn may_append(&self, index: GroupIndex) -> bool {
+        !self.holds_requests || !self.groups[index.0].log.control.is_empty()
+    }
+
     /// Whether this turn must process a group. If so, `end_turn` must follow.
     pub(crate) fn begin_turn(&mut self, index: GroupIndex) -> bool {
         let group = &mut self.groups[index.0];
         if group.activity == Activity::Turned {
-            if group.has_work_left() {
+            let has_requests = !group.log.queue.is_empty();
+            if group.has_work_left() || (has_requests && !self.holds_requests) {
                 group.activity = Activity::Changed;
-            } else if group.log.pending.is_empty() {
+            } else if !has_requests && group.log.pending.is_empty() {
                 group.activity = Activity::Idle;
             }
         }
@@ -154,6 +182,11 @@ impl RaftGroups {
     /// Borrows all groups mutably in the order of their ids, and marks each as changed.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut RaftGroup> {
         self.groups.iter_mut().map(changed)
+    }
+
+    /// Borrows all groups mutably, under the same terms as `at_quietly`.
+    pub(crate) fn iter_quietly(&mut self) -> impl Iterator<Item = &mut RaftGroup> {
+        self.groups.iter_mut()
     }
 
     /// The groups whose consumer groups this shard coordinates, each with its coordinator.

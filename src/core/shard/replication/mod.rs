@@ -199,12 +199,11 @@ impl RaftGroup {
         self.activity == Activity::Idle
     }
 
-    /// Whether the group has pending work that may become possible without a change to the group,
-    /// as when time passes.
+    /// Whether the group has pending work besides its queued requests that may become possible
+    /// without a change to the group, as when time passes.
     fn has_work_left(&self) -> bool {
         let log = &self.log;
-        !log.queue.is_empty()
-            || !log.control.is_empty()
+        !log.control.is_empty()
             || log.space_deadline().is_some()
             || self.following.is_blocked()
             || self.is_installing()

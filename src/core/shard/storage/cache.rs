@@ -88,7 +88,7 @@ impl StorageWork<'_> {
         let now = now.time;
         let is_within_limit = self.evict_older(now);
         let mut has_lent_buffers = false;
-        for group in self.groups.iter_mut() {
+        for group in self.groups.iter_quietly() {
             has_lent_buffers |= group.log.journal.poll_lendings();
         }
         let next_step = if is_within_limit { self.drain_arenas(now) } else { Some(now) };
@@ -148,7 +148,7 @@ impl StorageWork<'_> {
             self.groups.iter().map(|group| group.log.journal.older_bytes()).sum();
         let mut step_bytes = 0;
         while step_bytes < STEP_BYTES {
-            let logs = self.groups.iter_mut().map(|group| &mut group.log);
+            let logs = self.groups.iter_quietly().map(|group| &mut group.log);
             let ranked = logs.filter_map(|log| Some((oldest(&log.journal)?, log)));
             let first = ranked.min_by_key(|(rank, _)| *rank);
             let Some(((claim, _), log)) = first.filter(|((claim, _), _)| must_go(*claim, bytes))

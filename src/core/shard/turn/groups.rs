@@ -32,10 +32,12 @@ impl Shard {
         // new leader. The queued requests must be appended after that.
         self.drive_raft(index, now);
         self.fail_if_deposed(index);
-        self.append(index, now);
-        // Send the new entry to the followers in this turn, without waiting for the local write.
-        self.drive_raft(index, now);
-        self.fail_if_deposed(index);
+        if self.groups.may_append(index) {
+            self.append(index, now);
+            // The followers get the new entry in this turn, without a wait for the local write.
+            self.drive_raft(index, now);
+            self.fail_if_deposed(index);
+        }
         let events = &mut self.events;
         let group = self.groups.at_mut(index);
         if let Err(entry) = group.log.apply(now.time, |event| events.push((index, event))) {

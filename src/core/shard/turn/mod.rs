@@ -165,6 +165,7 @@ impl Shard {
             self.append_queues(now);
         }
         consumer_groups::append(&mut self.groups);
+        self.groups.pace_entries();
         for index in self.groups.indexes() {
             self.follow_erasures(index);
             if self.groups.begin_turn(index) {
