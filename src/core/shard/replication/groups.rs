@@ -119,6 +119,11 @@ impl RaftGroups {
             led.clone().any(|log| log.has_under_way(1)) && !led.clone().any(Log::has_urgent_entry);
     }
 
+    /// Whether the queued requests of all groups wait for an entry that is under way.
+    pub(crate) fn holds_requests(&self) -> bool {
+        self.holds_requests
+    }
+
     /// Whether a group may make an entry in this turn.
     pub(crate) fn may_append(&self, index: GroupIndex) -> bool {
         !self.holds_requests || !self.groups[index.0].log.control.is_empty()
