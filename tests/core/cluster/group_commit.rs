@@ -69,6 +69,18 @@ fn small_requests_wait_for_all_writes_of_the_shard_and_then_go_together() {
 }
 
 #[test]
+fn a_write_that_hangs_holds_up_other_groups_for_10_ms_and_its_own_for_good() {
+    let mut writer = Writer::start();
+    assert_eq!(writer.send(0, SMALL, -1), [0]);
+    assert!(writer.send(0, SMALL, -1).is_empty());
+    assert!(writer.send(1, SMALL, -1).is_empty());
+    writer.cluster.run_ms(8);
+    assert_eq!(writer.new_writes(), [1]);
+    writer.cluster.run_ms(100);
+    assert!(writer.new_writes().is_empty());
+}
+
+#[test]
 fn an_entry_that_cannot_wait_takes_the_small_requests_of_other_groups_along() {
     for (bytes, acks) in [(LARGE, -1), (SMALL, 2)] {
         let mut writer = Writer::start();

@@ -308,21 +308,21 @@ impl Log {
     /// such entry is enough. The requests that arrive meanwhile form the next entry together
     /// (`journal/writes`).
     pub(crate) fn has_enough_under_way(&self) -> bool {
-        self.has_under_way(if self.queue.hurries() {
+        let enough = if self.queue.hurries() {
             JOURNAL_ENTRIES_IN_FLIGHT_MAX
         } else if self.queue.bytes() >= JOURNAL_WRITE_BYTES_ENOUGH {
             JOURNAL_WRITES_IN_FLIGHT_MAX
         } else {
             1
-        })
+        };
+        self.under_way(enough).is_some()
     }
 
-    /// Whether at least `count` entries are neither on this node's disk nor committed yet.
-    pub(crate) fn has_under_way(&self, count: usize) -> bool {
-        let at = self.entries.len().checked_sub(count);
+    /// The `nth` newest entry, counted from 1, if it is neither on this node's disk nor committed.
+    pub(crate) fn under_way(&self, nth: usize) -> Option<&AppendedEntry> {
         // A committed entry doesn't count among those that still wait for a disk, although it stays
         // in `entries` until it is applied later in this turn.
-        at.and_then(|at| self.entries.get(at)).is_some_and(|entry| {
+        self.entries.get(self.entries.len().checked_sub(nth)?).filter(|entry| {
             entry.end > self.progress.flush && entry.index > self.replica.committed_index()
         })
     }

@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use crate::coordinator::Coordinator;
-use crate::shard::log::Log;
 use crate::shard::log::request_queue::QueuedRequests;
 use crate::shard::replication::{Activity, RaftGroup};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_group};
@@ -16,6 +15,10 @@ use hutong_protocol::model::time::Time;
 /// How often Raft's clock ticks. A leader sends a message every tick. A follower that hears nothing
 /// for 10 to 20 ticks becomes a candidate.
 pub(crate) const RAFT_TICK: Duration = Duration::from_millis(30);
+
+/// An entry holds up the requests of other groups for this long at most. So a write that hangs only
+/// stops its own group.
+const HOLD_MAX: Duration = Duration::from_millis(10);
 
 /// The index of a group among those of its shard. It changes when a group is added or removed, so
 /// it must not be kept beyond a phase of the turn. Keep a `RaftGroupId` instead.
@@ -32,8 +35,8 @@ pub struct RaftGroups {
     places: Vec<Option<u32>>,
     /// When Raft's clock ticks next.
     pub(crate) next_tick: Time,
-    /// Whether the queued requests of all groups stay queued in this turn. See `pace_entries`.
-    holds_requests: bool,
+    /// While this is set, the requests of all groups stay queued. See `pace_entries`.
+    held_until: Option<Time>,
 }
 
 impl RaftGroups {
@@ -46,7 +49,7 @@ impl RaftGroups {
             groups: Vec::new(),
             places: Vec::new(),
             next_tick,
-            holds_requests: false,
+            held_until: None,
         };
         groups.into_iter().for_each(|group| made.insert(group));
         made
@@ -112,21 +115,27 @@ impl RaftGroups {
     /// makes an entry anyway. So the groups make their entries in the same turn. These then share
     /// their messages to each node, and the system call that begins their writes. The wait ends at
     /// the latest when this node's disk has written the entries, whatever other nodes do.
-    pub(crate) fn pace_entries(&mut self) {
-        let active = self.groups.iter().filter(|group| !group.is_idle());
-        let led = active.map(|group| &group.log).filter(|log| log.is_serving());
-        self.holds_requests =
-            led.clone().any(|log| log.has_under_way(1)) && !led.clone().any(Log::has_urgent_entry);
+    pub(crate) fn pace_entries(&mut self, now: Time) {
+        let mut held_until = None;
+        for group in self.groups.iter().filter(|group| !group.is_idle() && group.log.is_serving()) {
+            if group.log.has_urgent_entry() {
+                held_until = None;
+                break;
+            }
+            let newest = group.log.under_way(1).map(|entry| entry.appended_at + HOLD_MAX);
+            held_until = held_until.max(newest.filter(|until| *until > now));
+        }
+        self.held_until = held_until;
     }
 
-    /// Whether the queued requests of all groups wait for an entry that is under way.
-    pub(crate) fn holds_requests(&self) -> bool {
-        self.holds_requests
+    /// Until when the queued requests of all groups wait for an entry that is under way, at most.
+    pub(crate) fn held_until(&self) -> Option<Time> {
+        self.held_until
     }
 
     /// Whether a group may make an entry in this turn.
     pub(crate) fn may_append(&self, index: GroupIndex) -> bool {
-        !self.holds_requests || !self.groups[index.0].log.control.is_empty()
+        self.held_until.is_none() || !self.groups[index.0].log.control.is_empty()
     }
 
     /// Whether this turn must process a group. If so, `end_turn` must follow.
@@ -134,7 +143,7 @@ impl RaftGroups {
         let group = &mut self.groups[index.0];
         if group.activity == Activity::Turned {
             let has_requests = !group.log.queue.is_empty();
-            if group.has_work_left() || (has_requests && !self.holds_requests) {
+            if group.has_work_left() || (has_requests && self.held_until.is_none()) {
                 group.activity = Activity::Changed;
             } else if !has_requests && group.log.pending.is_empty() {
                 group.activity = Activity::Idle;

@@ -68,7 +68,14 @@ impl CacheMaintenance {
     pub fn on_evicted(&mut self) {
         if self.limit.bytes > 0 {
             self.check_now();
-        } else if let Some(due) = &mut self.due
+        } else {
+            self.review_soon();
+        }
+    }
+
+    /// Makes the next scan for needed entries due as early as the pause between scans allows.
+    pub fn review_soon(&mut self) {
+        if let Some(due) = &mut self.due
             && self.limit.age.is_some()
         {
             *due = self.needs.not_before.min(*due);

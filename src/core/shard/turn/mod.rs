@@ -118,6 +118,9 @@ impl Shard {
         self.plan_settling(now);
         self.load_pack_lists(now);
         // Evict entries from the journal cache.
+        if std::mem::take(&mut self.apis.fetches.known_readers.has_first_reader) {
+            self.storage.cache.review_soon();
+        }
         if self.storage.cache.due.is_some_and(|due| due <= now.time) {
             let (mut storage, mut readers) = self.caching();
             storage.poll_cache(&mut readers, now);
@@ -165,7 +168,7 @@ impl Shard {
             self.append_queues(now);
         }
         consumer_groups::append(&mut self.groups);
-        self.groups.pace_entries();
+        self.groups.pace_entries(now.time);
         for index in self.groups.indexes() {
             self.follow_erasures(index);
             if self.groups.begin_turn(index) {

@@ -16,7 +16,7 @@ impl Shard {
         for group in self.groups.iter() {
             next = next.min(match group.is_idle() {
                 true => earliest([group.log.settled.due]),
-                false => earliest(timers_of(&group.log, self.groups.holds_requests())),
+                false => earliest(timers_of(&group.log, self.groups.held_until())),
             });
         }
         Some(next).filter(|next| *next != Time::NEVER)
@@ -91,14 +91,14 @@ fn earliest<const COUNT: usize>(timers: [Option<Time>; COUNT]) -> Time {
 
 /// The timers that each group has. An idle group only has the last one, for settling.
 #[inline(always)]
-fn timers_of(log: &Log, holds_requests: bool) -> [Option<Time>; 5] {
-    // While requests wait for a write, no turn asks the throttle, so its deadline would stay due.
-    let waits_for_throttle = !log.queue.is_empty() && !holds_requests;
+fn timers_of(log: &Log, held_until: Option<Time>) -> [Option<Time>; 5] {
+    // While requests are held, no turn asks the throttle, so its deadline would stay due.
+    let wait_ends = held_until.or(log.settled.write_throttle.deadline());
     [
         log.pending.next_deadline(),
         log.space_deadline(),
         log.queue.next_deadline(),
-        if waits_for_throttle { log.settled.write_throttle.deadline() } else { None },
+        if log.queue.is_empty() { None } else { wait_ends },
         log.settled.due,
     ]
 }

@@ -138,6 +138,8 @@ pub(crate) struct KnownReaders {
     /// For how long a stopped reader is remembered at most. `None` if the cache's size doesn't
     /// depend on its readers, so that none are tracked.
     pub age: Option<Duration>,
+    /// Set when a partition gets its first reader, until the cache is told.
+    pub has_first_reader: bool,
     partitions: FxHashMap<PartitionKey, Places>,
     connections: FxHashMap<ConnectionId, Activity>,
     /// An upper bound on the number of readers in all `partitions`. It is exact after `end_round`.
@@ -212,6 +214,7 @@ impl KnownReaders {
             }
             Err(at) if self.count < PLACES_MAX && list.len() < PARTITION_PLACES_MAX => {
                 self.count += 1;
+                self.has_first_reader |= list.is_empty();
                 // Most partitions have one reader, so the first allocation has room for just one.
                 list.reserve_exact(usize::from(list.is_empty()));
                 let place = ReaderProgress {
