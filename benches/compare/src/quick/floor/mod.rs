@@ -55,7 +55,7 @@ pub(super) fn measure(round: Round<'_>) -> Result<Figures> {
     })
 }
 
-/// Connects to a node. `sender` is the index of another node, or the number of nodes for a producer.
+/// Connects to a node. `sender` is the index of another node. Producers give the number of nodes.
 fn connect(address: &str, sender: usize) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(address).context("can't reach a node of the floor")?;
     tune(&stream)?;
