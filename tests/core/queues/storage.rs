@@ -66,10 +66,10 @@ fn the_journal_cache_keeps_what_a_queue_lacks_whichever_worker_has_read_last() {
     put_for(cluster, 1);
     assert_eq!(first.drain(cluster).len(), 1);
     // The first record had no reader when it was written, so it came from the disk.
-    let before = cluster.read_bytes(0);
+    assert_eq!(cluster.read_bytes(0), 20_480);
     put_for(cluster, 30);
     assert_eq!(worker(cluster).drain(cluster).len(), 30);
-    assert_eq!(cluster.read_bytes(0), before);
+    assert_eq!(cluster.read_bytes(0), 20_480);
     cluster.pass_until(4000, |_| false);
     assert_eq!(cluster.cache_use(0).older_bytes, 0);
 }
