@@ -88,7 +88,7 @@ pub struct Args {
     pub render: bool,
 
     /// Compare Hutong's CPU time with that of a bare loop instead, under six loads, and count its
-    /// system calls, allocations, copies and page faults. Takes five minutes, root, cc and perf.
+    /// system calls, allocations, copies and page faults. Needs root, cc and perf.
     /// Data goes below TMPDIR, and nothing is saved
     #[arg(long, conflicts_with_all = ["only", "systems", "tls", "transactions", "render"])]
     #[arg(conflicts_with_all = ["out", "work_dir", "kafka_dir", "warmup"])]

@@ -21,7 +21,7 @@ use crate::bench::table::Table;
 use counts::Counter;
 use nodes::Nodes;
 
-/// With the default of three rounds, a run then takes less than five minutes.
+/// The default length of a round. It is short, since a run has three rounds for each of six loads.
 const SECONDS_DEFAULT: f64 = 3.0;
 const RECORD_BYTES: usize = 1000;
 
@@ -46,7 +46,7 @@ struct Round<'a> {
     nodes: usize,
 }
 
-/// What a system has done in a round.
+/// The figures of one system in one round.
 struct Figures {
     requests: f64,
     seconds: f64,

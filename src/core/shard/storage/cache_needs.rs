@@ -9,7 +9,7 @@
 //! | a consumer, a mirror, a queue or a move | a little before its next record |
 //! | a follower | the end of the follower's journal |
 //! | tiered storage | the first record that isn't uploaded |
-//! | a first consumer, if one has lately come late | some seconds back, if memory is free |
+//! | a first consumer, once another has come late | some seconds back, if memory is free |
 //! | settle jobs that will copy small runs | the journal's start, if memory is free |
 //!
 //! If an option sets the size of the cache, the cache keeps all records that aren't deleted.
@@ -73,7 +73,7 @@ pub(crate) trait ShardReaders {
     /// Sets how long entries stay cached for a reader. With `None`, no readers are tracked.
     fn set_age(&mut self, age: Option<Duration>);
 
-    /// What a partition's readers need of the cache, which begins at `start`. `None` if the
+    /// The needs of a partition's readers in the cache, which begins at `start`. `None` if the
     /// partition has no reader.
     fn review(&mut self, partition: &Partition, start: Position, now: Time) -> Option<ReaderNeeds>;
 
@@ -84,7 +84,7 @@ pub(crate) trait ShardReaders {
     fn end_round(&mut self);
 }
 
-/// What the readers of one partition need of the cache.
+/// The needs of one partition's readers in the journal cache.
 pub(crate) struct ReaderNeeds {
     /// The position of the first cached entry that a reader needs.
     pub first: Option<Position>,

@@ -36,6 +36,7 @@ const PROGRESS_BYTES_CONTENDED: usize = 64 << 10;
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most pieces of responses in one write.
 const WRITE_PIECES_MAX: usize = 256;
+/// Most writes have no more pieces than this.
 const WRITE_PIECES_USUAL: usize = 8;
 
 /// The time that a connection over the limit of clients gets to prove that it is from another node.
@@ -412,7 +413,7 @@ impl Connection {
         if self.dead.get() {
             return Poll::Ready(Err(Ended));
         }
-        // Most writes have few pieces, and a long list would take time to initialize.
+        // A long list of pieces would take time to initialize.
         let written = match self.queue.borrow().len() {
             ..=WRITE_PIECES_USUAL => self.write_pieces::<WRITE_PIECES_USUAL>(context),
             _ => self.write_pieces::<WRITE_PIECES_MAX>(context),
