@@ -70,6 +70,19 @@ impl ProducerState {
     fn last_offset(&self) -> Option<Offset> {
         self.batches.back().map(|batch| batch.base_offset)
     }
+
+    /// Adds the newest batch. If its numbers go back, the leader had forgotten the producer, so the
+    /// earlier batches are forgotten here, too. Otherwise this member, as the next leader, would
+    /// answer the following batches as duplicates, and then find a gap behind them.
+    fn remember(&mut self, batch: Remembered) {
+        if self.batches.back().is_some_and(|newest| !is_ahead(batch.first, newest.last)) {
+            self.batches.clear();
+        }
+        if self.batches.len() == PRODUCER_BATCHES_REMEMBERED {
+            self.batches.pop_front();
+        }
+        self.batches.push_back(batch);
+    }
 }
 
 /// The first and last sequence numbers and the offset of a batch that was appended. They identify a
@@ -137,14 +150,7 @@ impl Producers {
             producer.epoch = sequence.epoch;
             producer.batches.clear();
         }
-        if producer.batches.len() == PRODUCER_BATCHES_REMEMBERED {
-            producer.batches.pop_front();
-        }
-        producer.batches.push_back(Remembered {
-            first: sequence.first,
-            last: sequence.last(),
-            base_offset,
-        });
+        producer.remember(Remembered { first: sequence.first, last: sequence.last(), base_offset });
     }
 
     /// Notes the coordinator epoch of a producer's transaction marker, when the marker's entry is
@@ -210,10 +216,10 @@ impl Producers {
             if own.batches.is_empty() {
                 continue;
             }
-            let earlier = self.by_id.remove(&id).filter(|earlier| earlier.epoch == own.epoch);
-            let room = PRODUCER_BATCHES_REMEMBERED.saturating_sub(own.batches.len());
-            for batch in earlier.iter().flat_map(|it| &it.batches).rev().take(room) {
-                own.batches.push_front(*batch);
+            if let Some(earlier) = self.by_id.remove(&id).filter(|it| it.epoch == own.epoch) {
+                for batch in std::mem::replace(&mut own.batches, earlier.batches) {
+                    own.remember(batch);
+                }
             }
             self.by_id.insert(id, own);
         }

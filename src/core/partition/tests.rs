@@ -220,6 +220,29 @@ fn a_producer_is_held_to_its_sequence() {
 }
 
 #[test]
+fn a_follower_forgets_a_producer_that_its_leader_has_forgotten() {
+    let mut source = Producers::default();
+    for first in 25..30 {
+        source.appended(&sequence(0, first, 1), Offset(i64::from(first)));
+    }
+    // The leader has let the producer expire, and stores its oldest batch in doubt again.
+    let repeated = sequence(0, 25, 1);
+    let mut follower = source.clone();
+    follower.appended(&repeated, Offset(30));
+    let mut follower_after_a_move = Producers::default();
+    follower_after_a_move.appended(&repeated, Offset(30));
+    follower_after_a_move.inherit(source, Offset(30));
+    for mut next_leader in [follower, follower_after_a_move] {
+        assert_eq!(next_leader.judge(&repeated), SequenceCheck::Duplicate(Offset(30)));
+        for first in 26..=30 {
+            let batch = sequence(0, first, 1);
+            assert_eq!(next_leader.judge(&batch), SequenceCheck::Append, "batch {first}");
+            next_leader.appended(&batch, Offset(i64::from(first) + 5));
+        }
+    }
+}
+
+#[test]
 fn sequences_wrap() {
     let mut producers = Producers::default();
     let batch = sequence(0, i32::MAX - 1, 3);
