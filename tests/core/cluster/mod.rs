@@ -11,6 +11,7 @@ mod cache;
 mod catch_up_rates;
 mod catching_up;
 mod clocks;
+mod closed_loop;
 mod compaction_lag;
 mod cut_off;
 mod damage;

@@ -1,6 +1,7 @@
 //! The contents of a journal entry, and the events that applying it causes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::metadata::Command;
 use crate::partition::Partition;
@@ -58,6 +59,14 @@ pub struct AppendedEntry {
     pub control: Vec<ControlItem>,
     /// Why the entry must not be applied, if a part of it can't be decoded.
     pub undecodable: Option<String>,
+}
+
+/// How long an entry took, from its append on.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct EntryTimes {
+    /// Until it was on this node's disk, or committed if that came first.
+    pub flush: Duration,
+    pub commit: Duration,
 }
 
 /// A committed entry that this program can't decode. No later entry can be applied either.

@@ -50,7 +50,9 @@ use crate::shard::boundary::output::Output;
 use crate::shard::counters::GroupMetrics;
 use crate::shard::log::checkpoint::CheckpointState;
 use crate::shard::log::disk_space::DiskSpace;
-use crate::shard::log::entry::{AppendedEntry, ControlItem, LogEvent, Undecodable, bytes_grown};
+use crate::shard::log::entry::{
+    AppendedEntry, ControlItem, EntryTimes, LogEvent, Undecodable, bytes_grown,
+};
 use crate::shard::log::outcome::PendingProduce;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::pending_responses::{JournalPositions, PendingResponses};
@@ -128,6 +130,8 @@ pub struct Log {
     /// Entries that were appended but not applied yet, oldest first.
     entries: VecDeque<AppendedEntry>,
     applied: Chain,
+    /// How long the last applied entry took.
+    pub(crate) applied_times: EntryTimes,
     /// Whether the entry after `applied` is committed and can't be decoded.
     is_stuck: bool,
     progress: JournalPositions,
@@ -190,6 +194,7 @@ impl Log {
             serves: false,
             entries: parts.entries,
             applied: parts.applied,
+            applied_times: EntryTimes::default(),
             is_stuck: false,
             space,
             waits_for_room: false,
@@ -308,14 +313,23 @@ impl Log {
     /// such entry is enough. The requests that arrive meanwhile form the next entry together
     /// (`journal/writes`).
     pub(crate) fn has_enough_under_way(&self) -> bool {
-        let enough = if self.queue.hurries() {
+        self.under_way(self.under_way_max()).is_some()
+    }
+
+    /// How many entries may be under way before the queued requests must wait.
+    fn under_way_max(&self) -> usize {
+        if self.queue.hurries() {
             JOURNAL_ENTRIES_IN_FLIGHT_MAX
         } else if self.queue.bytes() >= JOURNAL_WRITE_BYTES_ENOUGH {
             JOURNAL_WRITES_IN_FLIGHT_MAX
         } else {
             1
-        };
-        self.under_way(enough).is_some()
+        }
+    }
+
+    /// The newest entry, if producers wait for their answers.
+    pub(crate) fn unanswered(&self) -> Option<&AppendedEntry> {
+        self.entries.back().filter(|_| !self.pending.is_empty())
     }
 
     /// The `nth` newest entry, counted from 1, if it is neither on this node's disk nor committed.
@@ -329,10 +343,7 @@ impl Log {
 
     /// Whether the next entry is due now, even if other groups have entries under way.
     pub(crate) fn has_urgent_entry(&self) -> bool {
-        let is_urgent = self.queue.hurries()
-            || self.queue.bytes() >= JOURNAL_WRITE_BYTES_ENOUGH
-            || !self.control.is_empty();
-        is_urgent && !self.has_enough_under_way()
+        (self.under_way_max() > 1 || !self.control.is_empty()) && !self.has_enough_under_way()
     }
 
     /// Whether producers must wait for the followers, because the entries that aren't committed
@@ -458,6 +469,10 @@ impl Log {
         self.outline(entry.end);
         let flushed_at = entry.flushed_at.unwrap_or(now);
         self.metrics.commit_stage(now.since(flushed_at), entry.requests);
+        self.applied_times = EntryTimes {
+            flush: flushed_at.since(entry.appended_at),
+            commit: now.since(entry.appended_at),
+        };
         transactions::apply_edges(&entry.edges, &mut self.partitions);
         for grown in entry.grown {
             let Some(partition) = self.partitions.get_live(grown.partition, grown.key) else {

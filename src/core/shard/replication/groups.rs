@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::coordinator::Coordinator;
 use crate::shard::log::request_queue::QueuedRequests;
+use crate::shard::replication::closed_loop::ClosedLoop;
 use crate::shard::replication::{Activity, RaftGroup};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::time::Time;
@@ -37,6 +38,7 @@ pub struct RaftGroups {
     pub(crate) next_tick: Time,
     /// While this is set, the requests of all groups stay queued. See `pace_entries`.
     held_until: Option<Time>,
+    closed_loop: ClosedLoop,
 }
 
 impl RaftGroups {
@@ -50,6 +52,7 @@ impl RaftGroups {
             places: Vec::new(),
             next_tick,
             held_until: None,
+            closed_loop: ClosedLoop::default(),
         };
         groups.into_iter().for_each(|group| made.insert(group));
         made
@@ -114,18 +117,32 @@ impl RaftGroups {
     /// They wait while any group that this node leads has an entry under way, unless some group
     /// makes an entry anyway. So the groups make their entries in the same turn. These then share
     /// their messages to each node, and the system call that begins their writes. The wait ends at
-    /// the latest when this node's disk has written the entries, whatever other nodes do.
+    /// the latest when this node's disk has written the entries, whatever other nodes do. Only in a
+    /// closed loop does it last until the entries' producers have their answers and have returned.
     pub(crate) fn pace_entries(&mut self, now: Time) {
-        let mut held_until = None;
+        let mut held_until = self.closed_loop.poll(|| batches_taken(&self.groups), now);
+        let is_closed_loop = self.closed_loop.is_closed();
         for group in self.groups.iter().filter(|group| !group.is_idle() && group.log.is_serving()) {
             if group.log.has_urgent_entry() {
                 held_until = None;
                 break;
             }
-            let newest = group.log.under_way(1).map(|entry| entry.appended_at + HOLD_MAX);
-            held_until = held_until.max(newest.filter(|until| *until > now));
+            let newest = if is_closed_loop { group.log.unanswered() } else { None };
+            let newest = newest.or(group.log.under_way(1));
+            let until = newest.map(|entry| entry.appended_at + HOLD_MAX);
+            held_until = held_until.max(until.filter(|until| *until > now));
         }
         self.held_until = held_until;
+    }
+
+    /// Notes that a group has answered this many batches in this turn.
+    pub(crate) fn on_answered(&mut self, index: GroupIndex, batches: u64, now: Time) {
+        let times = self.groups[index.0].log.applied_times;
+        let until = self.closed_loop.on_answered(batches, times, batches_taken(&self.groups), now);
+        if self.closed_loop.is_closed() {
+            // The entry for which the requests were held is done, so its deadline is too late.
+            self.held_until = self.held_until.and(Some(until));
+        }
     }
 
     /// Until when the queued requests of all groups wait for an entry that is under way, at most.
@@ -233,6 +250,11 @@ impl RaftGroups {
     pub(crate) fn hears_controller(&self) -> bool {
         self.get(CATALOG_GROUP).is_none_or(RaftGroup::hears_leader)
     }
+}
+
+/// How many batches of producers these groups have appended or queued.
+fn batches_taken(groups: &[RaftGroup]) -> u64 {
+    groups.iter().map(|group| group.log.metrics.batches + group.log.queue.len() as u64).sum()
 }
 
 #[inline(always)]

@@ -8,6 +8,7 @@
 //! change the peers.
 //!
 //! - `groups`: the groups of a shard, and which of them take part in a turn
+//! - `closed_loop`: whether the next entries should wait for the producers that were just answered
 //! - `follow`: handles the leader's messages, and carries out what Raft asks for
 //! - `messages`: passes Raft's messages between the groups and the connections to other nodes
 //! - `checksum_chain`: the checksum chain, which tells the log's entries from truncated ones that
@@ -46,6 +47,7 @@ use hutong_protocol::model::time::Time;
 pub mod catch_up;
 mod catch_up_rates;
 pub(crate) mod checksum_chain;
+mod closed_loop;
 pub mod counting;
 pub mod disk_health;
 mod feed;

@@ -121,7 +121,10 @@ impl Shard {
         let group = self.groups.at_mut(index);
         group.log.metrics.released(now.time.since(alike_queued_at), alike_count);
         group.log.pending = pending;
-        self.metrics.released += released;
+        if released > 0 {
+            self.metrics.released += released;
+            self.groups.on_answered(index, released, now.time);
+        }
     }
 
     /// Finds out who leads a group now, and tells the other shards and nodes.

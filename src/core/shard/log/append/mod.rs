@@ -1,8 +1,8 @@
 //! Moves requests from the queue to the journal, by group commit.
 //!
 //! Everything that waits, up to a limit, becomes one entry. It holds the batches of a partition
-//! side by side, so that consumers get them as one piece. There is no batching timer. While a write
-//! is under way more requests arrive, and these make the next entry.
+//! side by side, so that consumers get them as one piece. While a write is under way more
+//! requests arrive, and these make the next entry.
 
 use crate::dense::dead_extents::Erasure;
 use crate::journal::Blocked;
