@@ -73,7 +73,7 @@ impl Round<'_> {
 /// Runs the loads, and prints the tables. It must be called in a directory of its own.
 pub fn run(args: &Args, this_program: &Path) -> Result<()> {
     link(this_program, "hutong-compare")?;
-    let counter = Counter::build()?;
+    let counter = args.rate.is_none().then(Counter::build).transpose()?;
     let table = |title: &str| Table::new(&format!("{title}|floor|Hutong|Hutong to floor"));
     let mut costs = table("CPU seconds for a GB");
     let mut rates = table("MB/s");
@@ -92,7 +92,7 @@ pub fn run(args: &Args, this_program: &Path) -> Result<()> {
                 rates.row(&title, &both.each_ref().map(|of| bytes(of) / of.seconds / 1e6));
                 tails.row(&title, &both.each_ref().map(|of| of.p999_ms));
             }
-            if args.rate.is_none() {
+            if let Some(counter) = &counter {
                 counter.count(round, &mut counts)?;
             }
         }

@@ -2,13 +2,15 @@
 
 use std::fs;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::{Figures, RECORD_BYTES, Round};
 use crate::bench::rig::{Node, RATE, SERVE, lasting};
 use crate::broker::free_ports;
 
 const FOLDER: &str = "data";
+/// The part of `--rate` that Hutong must take.
+const RATE_HELD: f64 = 0.9;
 
 /// The nodes end, and their data goes, when this is dropped.
 pub(super) struct Nodes<'a> {
@@ -70,9 +72,15 @@ impl<'a> Nodes<'a> {
             lasting(0.0, self.round.seconds())
         ))?;
         let requests = report.get("produced/requests")?;
+        let rate = report.get(RATE)?;
+        // The latencies would leave out the requests that were never sent.
+        ensure!(
+            args.rate.is_none_or(|wanted| rate >= RATE_HELD * f64::from(wanted.get())),
+            "Hutong has only taken {rate:.0} requests a second: give a lower --rate"
+        );
         Ok(Figures {
             requests,
-            seconds: requests / report.get(RATE)?,
+            seconds: requests / rate,
             cpu_seconds: cpu_seconds() - before,
             p999_ms: report.get("latency/produce/p99.9_ns")? / 1e6,
         })

@@ -14,8 +14,8 @@ use super::MESSAGE_BYTES;
 use crate::child::go_on;
 use crate::quick::Round;
 
-/// Sends requests for the round's time, on a thread of its own. Returns the latency of each
-/// answered one, from when it was due.
+/// Sends requests for the round's time, on a thread of its own. Returns the latency of each, from
+/// when it was due.
 pub(super) fn run(round: Round<'_>, connections: &[TcpStream]) -> Result<Vec<Duration>> {
     std::thread::scope(|scope| {
         scope.spawn(|| send_requests(round, connections)).join().expect("the producers don't panic")
@@ -44,9 +44,12 @@ fn send_requests(round: Round<'_>, connections: &[TcpStream]) -> Result<Vec<Dura
         (0..connections.len()).try_for_each(|producer| send(producer, began, &mut unanswered))?;
     }
     let mut sent = 0;
-    while began.elapsed().as_secs_f64() < round.seconds() {
+    let end = began + Duration::from_secs_f64(round.seconds());
+    // A stall at the end must count, too.
+    while Instant::now() < end || unanswered.iter().any(|requests| !requests.is_empty()) {
         go_on()?;
-        while let Some(due) = gap.map(|gap| began + gap * sent).filter(|at| *at <= Instant::now()) {
+        let until = end.min(Instant::now());
+        while let Some(due) = gap.map(|gap| began + gap * sent).filter(|due| *due < until) {
             send(sent as usize % connections.len(), due, &mut unanswered)?;
             sent += 1;
         }
@@ -57,7 +60,7 @@ fn send_requests(round: Round<'_>, connections: &[TcpStream]) -> Result<Vec<Dura
             (&connections[producer]).read_exact(&mut [0; MESSAGE_BYTES])?;
             let now = Instant::now();
             latencies.extend(unanswered[producer].pop_front().map(|due| now - due));
-            if gap.is_none() {
+            if gap.is_none() && now < end {
                 send(producer, now, &mut unanswered)?;
             }
         }
