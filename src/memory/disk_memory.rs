@@ -32,6 +32,8 @@ const IDLE_LOOKS: u8 = 10;
 /// How many idle huge pages one call of `release_idle_memory` gives back to the system, at most.
 /// The shard does nothing else during that call.
 const RELEASED_PAGES_MAX: usize = 8;
+/// The same limit while memory goes back [gradually](release_gradually).
+const GRADUAL_PAGES_MAX: usize = 2;
 /// How many huge pages one call of [`release_surplus`] gives back, at most. That takes some
 /// milliseconds.
 const SURPLUS_PAGES_MAX: usize = 128;
@@ -40,7 +42,7 @@ const GAPS_DIVISOR: usize = 8;
 
 thread_local! {
     static POOL: RefCell<ArenaPool> =
-        const { RefCell::new(ArenaPool { arenas: Vec::new(), reserved: 0 }) };
+        const { RefCell::new(ArenaPool { arenas: Vec::new(), reserved: 0, is_gradual: false }) };
 }
 
 /// The arenas of one thread.
@@ -48,6 +50,8 @@ struct ArenaPool {
     arenas: Vec<Rc<Arena>>,
     /// How many arenas the thread expects to need for its journal cache.
     reserved: usize,
+    /// See [`release_gradually`].
+    is_gradual: bool,
 }
 
 impl ArenaPool {
@@ -59,16 +63,15 @@ impl ArenaPool {
 
     /// How many huge pages are backed by physical memory.
     fn resident_pages(&self) -> usize {
-        let resident = |arena: &Rc<Arena>| {
-            arena.state.borrow().looks_left.iter().filter(|looks| **looks > 0).count()
-        };
-        self.arenas.iter().map(resident).sum()
+        self.arenas.iter().map(|arena| arena.resident_pages()).sum()
     }
 
     /// Removes an arena that has drained. Otherwise removes the last unused arena, unless it is the
     /// only unused one or the pool expects to need it. Returns whether one was removed.
     fn remove_unused(&mut self) -> bool {
-        let is_drained = |arena: &Rc<Arena>| arena.is_draining.get() && arena.is_unused();
+        let may_go =
+            |arena: &Arena| arena.is_unused() && !(self.is_gradual && arena.resident_pages() > 0);
+        let is_drained = |arena: &Rc<Arena>| arena.is_draining.get() && may_go(arena);
         if let Some(at) = self.arenas.iter().position(is_drained) {
             self.arenas.remove(at);
             return true;
@@ -76,7 +79,7 @@ impl ArenaPool {
         if self.arenas.len() <= self.arenas_kept() {
             return false;
         }
-        let mut unused = (0..self.arenas.len()).rev().filter(|at| self.arenas[*at].is_unused());
+        let mut unused = (0..self.arenas.len()).rev().filter(|at| may_go(&self.arenas[*at]));
         let (Some(last), Some(_)) = (unused.next(), unused.next()) else { return false };
         self.arenas.remove(last);
         true
@@ -113,6 +116,10 @@ impl Arena {
 
     fn is_unused(&self) -> bool {
         self.state.borrow().units.is_unused()
+    }
+
+    fn resident_pages(&self) -> usize {
+        self.state.borrow().looks_left.iter().filter(|looks| **looks > 0).count()
     }
 
     #[inline]
@@ -166,6 +173,12 @@ pub fn reserve_arenas(count: usize) {
     POOL.with_borrow_mut(|pool| pool.reserved = count);
 }
 
+/// While this is on, only [`release_idle_memory`] gives memory back, a few pages at a time. The host
+/// of a virtual machine may stop the disk while it takes freed pages back (`kernel-notes/016-*`).
+pub fn release_gradually(is_on: bool) {
+    POOL.with_borrow_mut(|pool| pool.is_gradual = is_on);
+}
+
 /// Marks the arenas as draining that neither the [reserved](reserve_arenas) memory nor the buffers
 /// in use need. The owner of a long-lived buffer must then replace it if it
 /// [drains](DiskBuffer::is_draining).
@@ -186,6 +199,9 @@ pub fn drain_surplus_arenas() {
 /// without waiting for it to be idle. Returns whether more may be left.
 pub fn release_surplus() -> bool {
     POOL.with_borrow_mut(|pool| {
+        if pool.is_gradual {
+            return false;
+        }
         let mut released = 0;
         while released < SURPLUS_PAGES_MAX && pool.remove_unused() {
             released += PAGES;
@@ -211,10 +227,11 @@ pub fn release_surplus() -> bool {
 /// a second. Without it, a shard would keep the most memory that it has ever needed.
 pub fn release_idle_memory() {
     let mut released = 0;
-    POOL.with_borrow(|pool| {
+    POOL.with_borrow_mut(|pool| {
         // A busy cache keeps its unused pages, so that they are ready when a reader falls behind.
         let pages_kept = if pool.reserved > 1 { pool.arenas_kept() * PAGES } else { 0 };
-        let released_max = RELEASED_PAGES_MAX.min(pool.resident_pages().saturating_sub(pages_kept));
+        let pages_max = if pool.is_gradual { GRADUAL_PAGES_MAX } else { RELEASED_PAGES_MAX };
+        let released_max = pages_max.min(pool.resident_pages().saturating_sub(pages_kept));
         for arena in &pool.arenas {
             let state = &mut *arena.state.borrow_mut();
             for page in 0..PAGES {
@@ -227,6 +244,7 @@ pub fn release_idle_memory() {
                 }
             }
         }
+        pool.remove_unused();
     });
 }
 
@@ -445,6 +463,26 @@ mod tests {
                 assert!(is_all(&DiskBuffer::take(8 << 20), byte), "after {looks} looks");
             }
             assert!(kept.iter().all(|buffer| is_all(buffer, 7)));
+        });
+    }
+
+    #[test]
+    fn a_gradual_release_frees_two_pages_a_second_until_it_is_turned_off() {
+        own_thread(|| {
+            release_gradually(true);
+            let buffers = [(); 6].map(|()| DiskBuffer::take(ARENA_BYTES));
+            drop(buffers);
+            drain_surplus_arenas();
+            assert!(!release_surplus());
+            (1..IDLE_LOOKS).for_each(|_| release_idle_memory());
+            for seconds in 0..PAGES {
+                assert_eq!(resident_bytes(), 6 * ARENA_BYTES - seconds * (4 << 20));
+                release_idle_memory();
+            }
+            assert_eq!(arenas(), 5, "an arena goes once it has no pages");
+            release_gradually(false);
+            assert!(!release_surplus());
+            assert_eq!(arenas(), 1);
         });
     }
 

@@ -44,6 +44,8 @@ const NOTE_PAUSE: Duration = Duration::from_secs(600);
 pub struct Grant {
     pub limit: CacheLimit,
     pub arena: Option<ReadyArena>,
+    /// Whether the memory beyond a lower limit is needed elsewhere.
+    pub is_pressing: bool,
 }
 
 /// Starts the threads, unless the cache has no memory for older entries. Returns the side of each
@@ -175,7 +177,8 @@ impl CacheWatch {
     fn grant(&self, shard: usize, arena: Option<ReadyArena>) {
         let arenas = self.shares.arenas().nth(shard).unwrap_or(0);
         let bytes = self.bounds.shard_bytes.min(arenas * ARENA_BYTES);
-        let grant = Grant { limit: CacheLimit { bytes, age: self.bounds.age }, arena };
+        let limit = CacheLimit { bytes, age: self.bounds.age };
+        let grant = Grant { limit, arena, is_pressing: self.shares.is_pressing() };
         // A shard that has stopped needs no memory.
         let _ = self.mailboxes[shard].unbounded_send(ShardMail::Cache(Box::new(grant)));
     }

@@ -2,14 +2,14 @@
 //! free ones to the system.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use nix::time::{ClockId, clock_gettime};
 
 use super::Grant;
 use super::shares::Need;
-use crate::os::disk_memory::{ARENA_BYTES, release_surplus, reserve_arenas};
+use crate::os::disk_memory::{ARENA_BYTES, release_gradually, release_surplus, reserve_arenas};
 use hutong_core::shard::boundary::cache::{CacheLimit, CacheUse, Growth};
 
 /// A shard asks for the memory that it will need in this many ticks, at the rate of the last one.
@@ -19,6 +19,8 @@ const BURST_TICKS_AHEAD: usize = 2;
 /// After its limit was lowered, a shard looks for free memory in this many ticks. Responses and
 /// jobs may still hold some of the evicted entries.
 const SHRINKING_TICKS: u8 = 20;
+/// A shard counts as writing for this many ticks after a journal write.
+const WRITING_TICKS: u8 = 20;
 /// New memory costs CPU time, so a *busy* shard gets none for entries that nobody is known to need.
 /// It is busy for some ticks after it has used this part of a CPU, or has answered this many
 /// produce requests a second. The part of the CPU alone wouldn't do, since it falls as soon as the
@@ -35,12 +37,13 @@ const COVERS_PLENTY: Duration = Duration::from_secs(24 * 3600);
 pub(super) struct CacheDemand {
     bytes: AtomicUsize,
     covers_ms: AtomicU64,
+    is_writing: AtomicBool,
 }
 
 impl CacheDemand {
     pub fn read(&self) -> Need {
         let covers = Duration::from_millis(self.covers_ms.load(Relaxed));
-        Need { bytes: self.bytes.load(Relaxed), covers }
+        Need { bytes: self.bytes.load(Relaxed), covers, is_writing: self.is_writing.load(Relaxed) }
     }
 }
 
@@ -77,6 +80,9 @@ pub struct ShardCache {
     appended_before: usize,
     limit_bytes: usize,
     shrinking_ticks: u8,
+    /// The shard's journal writes until the last tick.
+    journal_writes: u64,
+    writing_ticks: u8,
     /// The shard's work until the last report, if wanted entries were appended then.
     work: Option<ShardWork>,
     /// For how many more ticks the shard counts as busy.
@@ -89,23 +95,33 @@ impl ShardCache {
     }
 
     /// Takes a grant, and returns the limit for the core.
-    pub(crate) fn accept(&mut self, Grant { limit, arena }: Grant) -> CacheLimit {
+    pub(crate) fn accept(&mut self, Grant { limit, arena, is_pressing }: Grant) -> CacheLimit {
         reserve_arenas(limit.bytes.div_ceil(ARENA_BYTES));
         if let Some(arena) = arena {
             arena.add_to_pool();
         }
-        if limit.bytes < std::mem::replace(&mut self.limit_bytes, limit.bytes) {
+        let is_lower = limit.bytes < std::mem::replace(&mut self.limit_bytes, limit.bytes);
+        if is_lower && (is_pressing || self.writing_ticks == 0) {
             self.shrinking_ticks = SHRINKING_TICKS;
+            release_gradually(false);
         }
         limit
     }
 
-    /// Is called ten times a second.
-    pub(crate) fn tick(&mut self) {
+    /// Is called ten times a second, with the count of the shard's journal writes.
+    pub(crate) fn tick(&mut self, journal_writes: u64) {
         self.is_report_due = true;
+        let has_written =
+            journal_writes != std::mem::replace(&mut self.journal_writes, journal_writes);
+        self.writing_ticks =
+            if has_written { WRITING_TICKS } else { self.writing_ticks.saturating_sub(1) };
         if self.shrinking_ticks > 0 && !release_surplus() {
             self.shrinking_ticks -= 1;
         }
+        // Only a shard that has a share of the cache is told when memory gets short.
+        release_gradually(
+            self.writing_ticks > 0 && self.shrinking_ticks == 0 && self.limit_bytes > 0,
+        );
     }
 
     /// Is called at the end of each turn. Reports the cache's state once in each tick.
@@ -126,10 +142,11 @@ impl ShardCache {
             (Some(before), Some(work)) if work.is_busy_since(before) => BUSY_TICKS,
             _ => self.busy_ticks.saturating_sub(1),
         };
-        let Need { bytes, covers } = self.need(used, appended);
+        let Need { bytes, covers, is_writing } = self.need(used, appended);
         self.appended_before = appended;
         self.demand.bytes.store(bytes, Relaxed);
         self.demand.covers_ms.store(covers.as_millis() as u64, Relaxed);
+        self.demand.is_writing.store(is_writing, Relaxed);
     }
 
     /// The memory that the shard asks for, after it has `appended` this much in the last tick.
@@ -142,6 +159,7 @@ impl ShardCache {
         Need {
             bytes: if self.busy_ticks > 0 { needed.max(all.min(self.limit_bytes)) } else { all },
             covers: if has_spare { COVERS_PLENTY } else { used.needed_for },
+            is_writing: self.writing_ticks > 0,
         }
     }
 }
@@ -172,7 +190,7 @@ mod tests {
             let older_bytes = 100 * MIB;
             let needed_bytes = needed_mib * MIB;
             let used = CacheUse { older_bytes, needed_bytes, growth, ..CacheUse::default() };
-            let Need { bytes, covers } = cache.need(used, 10 * MIB);
+            let Need { bytes, covers, .. } = cache.need(used, 10 * MIB);
             (bytes / MIB, covers == COVERS_PLENTY)
         };
         assert_eq!(asks(0, Growth::Spare, 0), (150, true));

@@ -13,9 +13,10 @@ use crate::os::disk_memory::ARENA_BYTES;
 const CALM_CHECKS: u32 = 50;
 /// A shard gives back arenas once it hasn't needed them for this many checks.
 const SURPLUS_CHECKS: u32 = 50;
-/// It then gives back one arena in this many checks. The host of a virtual machine may hold up the
-/// disk while it takes freed memory back, for longer the more is freed at once.
+/// It then gives back one arena in this many checks.
 const RELEASE_CHECKS: u32 = 5;
+/// The same for a shard that writes, and so frees its pages gradually.
+const GRADUAL_RELEASE_CHECKS: u32 = 80;
 /// A shard only gives memory to another one if its cache covers more time by this factor, and by
 /// `LEAD`.
 const LEAD_FACTOR: f64 = 1.25;
@@ -54,6 +55,7 @@ pub(super) struct Need {
     pub bytes: usize,
     /// The time for which the shard's cache has the entries that are needed.
     pub covers: Duration,
+    pub is_writing: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -62,6 +64,7 @@ struct CacheShare {
     /// How many arenas the shard needs, within its own bound.
     wanted: usize,
     covers: Duration,
+    is_writing: bool,
     /// For how many checks in a row the shard has had more arenas than it needs.
     surplus_checks: u32,
     /// The most arenas that the shard has needed in these checks.
@@ -76,9 +79,10 @@ impl CacheShare {
         let overdue = self.surplus_checks.checked_sub(SURPLUS_CHECKS);
         // One spare arena stays, so that a light load doesn't get a new one for each entry.
         let is_needed = |wanted: usize| self.arenas <= wanted + 1;
+        let pace = if self.is_writing { GRADUAL_RELEASE_CHECKS } else { RELEASE_CHECKS };
         if is_needed(self.wanted) || (overdue.is_some() && is_needed(self.most_wanted)) {
             (self.surplus_checks, self.most_wanted) = (0, 0);
-        } else if overdue.is_some_and(|checks| checks.is_multiple_of(RELEASE_CHECKS)) {
+        } else if overdue.is_some_and(|checks| checks.is_multiple_of(pace)) {
             self.arenas -= 1;
         }
     }
@@ -112,11 +116,17 @@ impl CacheShares {
         self.shares.iter().map(|share| share.arenas)
     }
 
+    /// Whether the system or a shard needs the memory that shards give back.
+    pub fn is_pressing(&self) -> bool {
+        self.calm_checks > 0 || self.neediest().is_some()
+    }
+
     /// Takes the shards' reports. Returns whether any shard has memory, or needs some.
     pub fn is_needed(&mut self, needs: Vec<Need>) -> bool {
         for (share, need) in self.shares.iter_mut().zip(needs) {
             share.wanted = need.bytes.div_ceil(ARENA_BYTES).min(self.bounds.shard_arenas());
             share.covers = need.covers;
+            share.is_writing = need.is_writing;
         }
         self.shares.iter().any(|share| share.arenas > 0 || share.wanted > 0)
     }
@@ -213,6 +223,8 @@ mod tests {
         rates: Vec<f64>,
         /// How many arenas each shard has filled.
         filled: Vec<f64>,
+        /// Whether they write, even if their caches keep nothing.
+        are_writing: bool,
     }
 
     impl SimulatedShards {
@@ -220,7 +232,8 @@ mod tests {
             let bytes = arenas * ARENA_BYTES;
             let bounds = CacheBounds { node_bytes: bytes, shard_bytes: bytes, age: None };
             let shares = CacheShares::new(bounds, rates.len());
-            SimulatedShards { shares, rates: rates.to_vec(), filled: vec![0.0; rates.len()] }
+            let filled = vec![0.0; rates.len()];
+            SimulatedShards { shares, rates: rates.to_vec(), filled, are_writing: false }
         }
 
         /// Returns the arenas of each shard after this many checks, of which a second has ten.
@@ -231,7 +244,11 @@ mod tests {
                     *filled = (*filled + rate / 10.0).min(arenas as f64).min(300.0 * rate);
                     let covers = if *rate > 0.0 { *filled / rate } else { 300.0 };
                     let bytes = ((*filled + rate / 2.0) * ARENA_BYTES as f64) as usize;
-                    Need { bytes, covers: Duration::from_secs_f64(covers) }
+                    Need {
+                        bytes,
+                        covers: Duration::from_secs_f64(covers),
+                        is_writing: self.are_writing,
+                    }
                 });
                 let needs = needs.collect();
                 if self.shares.is_needed(needs) {
@@ -265,6 +282,19 @@ mod tests {
         assert_eq!(node.run(10 * RELEASE_CHECKS, PLENTY), [20]);
         assert_eq!(node.run(19 * RELEASE_CHECKS, PLENTY), [1]);
         assert_eq!(node.run(1000, PLENTY), [1]);
+    }
+
+    #[test]
+    fn a_shard_that_writes_gives_back_an_arena_in_8_s_unless_memory_is_short() {
+        let mut node = SimulatedShards::new(1000, &[0.1]);
+        node.are_writing = true;
+        assert_eq!(node.run(5000, PLENTY), [31]);
+        node.rates[0] = 0.0;
+        assert_eq!(node.run(SURPLUS_CHECKS + 1, PLENTY), [30]);
+        assert_eq!(node.run(800, PLENTY), [20]);
+        assert!(!node.shares.is_pressing());
+        assert_eq!(node.run(1, Supply::Short { by: 1 }), [0]);
+        assert!(node.shares.is_pressing());
     }
 
     #[test]

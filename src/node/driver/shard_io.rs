@@ -225,7 +225,7 @@ impl ShardIo {
         // Inputs that were added without waking the driver wait at most until this wake-up, which
         // comes ten times a second.
         self.inbox.wake_driver();
-        self.cache.borrow_mut().tick();
+        self.cache.borrow_mut().tick(self.counters.journal_writes.get());
         let now = self.clock.time();
         if now < self.next_sweep.get() {
             return;
