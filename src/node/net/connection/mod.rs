@@ -280,7 +280,10 @@ impl Connection {
             let read = poll_fn(|context| self.poll_read(context, io, &mut partial)).await?;
             let Some((bytes, cut)) = read else { return Err(Ended) };
             progress += bytes;
-            if self.half_frame_since.get().is_none()
+            if !partial.is_begun() {
+                self.half_frame_since.set(None);
+                partial.rest();
+            } else if self.half_frame_since.get().is_none()
                 || !self.is_pressed(io)
                 || progress >= PROGRESS_BYTES_CONTENDED
             {
@@ -294,10 +297,6 @@ impl Connection {
                     self.speaks_first(io, &frames)?;
                 }
                 io.inbox.push(Input::Frames { connection: self.id, frames });
-            }
-            if !partial.is_begun() {
-                self.half_frame_since.set(None);
-                partial.rest();
             }
             if let Some(total) = cut.reserve {
                 // The wait for memory isn't the client's fault, so it doesn't count toward the
