@@ -147,8 +147,9 @@ fn find(
         }
         for node in unclear.difference(&logged) {
             tracing::info!(
-                "waits for node {node}. That node may have a cluster already. If it has none, \
-                 --wait-for-peers=false founds one without it"
+                "waits for node {node}. That node may have a cluster already, so check \
+                 --cluster-id and --peers. If it has none, --wait-for-peers=false founds one \
+                 without it"
             );
         }
         logged = unclear;

@@ -316,15 +316,20 @@ fn tell_of_peers(config: &Config, dir: &DataDir) {
         port: address.port,
     };
     // Nodes may have joined and left since the cluster was formed.
-    let nodes: Vec<String> = match dir.known_nodes() {
-        Some(known) => known.iter().map(|address| peer(address).to_string()).collect(),
-        None => config.peers.iter().map(Peer::to_string).collect(),
+    let peers: Vec<Peer> = match dir.known_nodes() {
+        Some(known) => known.iter().map(peer).collect(),
+        None => config.peers.clone(),
     };
+    let nodes = Vec::from_iter(peers.iter().map(Peer::to_string));
     if nodes.len() < 2 {
         return;
     }
     // `systemctl start` must not wait for other machines.
     tell_started();
+    // A removed node hears from the others why it can't serve.
+    if !peers.iter().any(|peer| peer.node == config.node_id) {
+        return;
+    }
     tracing::info!(
         "node {} of the cluster {}: {}; it serves once a majority of them runs",
         config.node_id,

@@ -182,7 +182,7 @@ impl Peers {
         if !self.members.contains(&node) {
             let why = format!(
                 "node {node} is not of the cluster that node {own} knows: 'hutong cluster add' \
-                 adds one, under an id that was never used"
+                 adds one, with an empty data directory and an id that was never used"
             );
             return Some(why.into());
         }
