@@ -173,8 +173,8 @@ pub fn reserve_arenas(count: usize) {
     POOL.with_borrow_mut(|pool| pool.reserved = count);
 }
 
-/// While this is on, only [`release_idle_memory`] gives memory back, a few pages at a time. The host
-/// of a virtual machine may stop the disk while it takes freed pages back (`kernel-notes/016-*`).
+/// While this is on, only [`release_idle_memory`] gives memory back, a few pages at a time. The
+/// host of a virtual machine may stop the disk while it takes pages back (`kernel-notes/016-*`).
 pub fn release_gradually(is_on: bool) {
     POOL.with_borrow_mut(|pool| pool.is_gradual = is_on);
 }

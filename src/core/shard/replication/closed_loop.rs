@@ -31,12 +31,12 @@ const MISS: u8 = 2;
 #[derive(Debug, Default)]
 pub(super) struct ClosedLoop {
     score: u8,
-    round: Option<Round>,
+    expected: Option<ExpectedProducers>,
 }
 
-/// Answers that have just left, and the wait for as many new batches.
+/// The producers that were just answered, from which as many new batches are expected.
 #[derive(Clone, Copy, Debug)]
-struct Round {
+struct ExpectedProducers {
     answered: u64,
     /// How many batches the shard had taken when the first answer left.
     taken_before: u64,
@@ -66,21 +66,25 @@ impl ClosedLoop {
             false => times.flush / 2,
         });
         let until = now + wait;
-        let round = self.round.get_or_insert(Round { answered: 0, taken_before: taken, until });
-        round.answered += answered;
-        round.until = until;
+        let expected = self.expected.get_or_insert(ExpectedProducers {
+            answered: 0,
+            taken_before: taken,
+            until,
+        });
+        expected.answered += answered;
+        expected.until = until;
         until
     }
 
     /// Until when the next entry should wait for producers, if it should.
     #[inline]
     pub(super) fn poll(&mut self, taken: impl FnOnce() -> u64, now: Time) -> Option<Time> {
-        let Round { answered, taken_before, until } = self.round?;
+        let ExpectedProducers { answered, taken_before, until } = self.expected?;
         let returned = taken().saturating_sub(taken_before);
         if returned < answered && now < until {
             return self.is_closed().then_some(until);
         }
-        self.round = None;
+        self.expected = None;
         if 4 * returned < 3 * answered {
             self.score = self.score.saturating_sub(MISS);
         } else if answered < ANSWERS_MIN {
