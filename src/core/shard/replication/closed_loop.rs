@@ -27,7 +27,7 @@ const SCORE_TO_WAIT: u8 = 8;
 const SCORE_MAX: u8 = 16;
 const MISS: u8 = 2;
 
-/// What a shard has seen of how soon its producers return.
+/// A shard's score of how reliably its producers send again right after their answers.
 #[derive(Debug, Default)]
 pub(super) struct ClosedLoop {
     score: u8,

@@ -145,7 +145,7 @@ impl RaftGroups {
         }
     }
 
-    /// Until when the queued requests of all groups wait for an entry that is under way, at most.
+    /// Until when the queued requests of all groups wait at most, for an entry or for producers.
     pub(crate) fn held_until(&self) -> Option<Time> {
         self.held_until
     }
