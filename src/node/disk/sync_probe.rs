@@ -1,6 +1,6 @@
 //! Measures at the start which of the two durable ways to write is faster on this disk.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -16,9 +16,18 @@ use crate::os::aligned::{AlignedMemory, open_direct};
 const SCRATCH_BYTES: usize = 1 << 20;
 /// The size of a small entry.
 const WRITE_BYTES: usize = 16 << 10;
-/// How long each way is tried. `TRIES_MAX` limits how often.
-const TRY_FOR: Duration = Duration::from_millis(35);
-const TRIES_MAX: usize = 200;
+/// How long both ways are tried in turn. `ROUNDS_MAX` limits how often.
+const TRY_FOR: Duration = Duration::from_millis(70);
+const ROUNDS_MAX: usize = 200;
+/// Fewer rounds than this can't show that a way is faster.
+const ROUNDS_MIN: usize = 8;
+
+/// How long one durable write took in each way.
+#[derive(Clone, Copy)]
+struct ProbeRound {
+    dsync: Duration,
+    fdatasync: Duration,
+}
 
 /// The way that the configuration demands, or else the faster one, with a line for the log.
 pub fn choose(asked: JournalSync, data_dir: &Path) -> (Durability, String) {
@@ -29,14 +38,11 @@ pub fn choose(asked: JournalSync, data_dir: &Path) -> (Durability, String) {
             let path = data_dir.join("probe.tmp");
             let probed = probe(&path);
             let _ = fs::remove_file(&path);
-            let took = |one: Duration| format!("which takes {one:.0?} on this disk");
             match probed {
-                // An fdatasync takes a kernel thread on the shard's own CPU, so it must be clearly
-                // faster.
-                Ok((dsync, fdatasync)) if fdatasync * 5 < dsync * 4 => {
-                    (Durability::Fdatasync, took(fdatasync))
+                Ok(rounds) => {
+                    let (durability, took) = faster_way(&rounds);
+                    (durability, format!("which takes {took:.0?} on this disk"))
                 }
-                Ok((dsync, _)) => (Durability::Dsync, took(dsync)),
                 Err(error) => (Durability::Dsync, format!("which could not be timed: {error}")),
             }
         }
@@ -48,28 +54,55 @@ pub fn choose(asked: JournalSync, data_dir: &Path) -> (Durability, String) {
     (durability, format!("{way}, {why}"))
 }
 
-/// The median durations of a durable write, with O_DSYNC and with an fdatasync.
-fn probe(path: &Path) -> io::Result<(Duration, Duration)> {
+/// The way to use, and the median of its durations. An fdatasync takes a kernel thread on the
+/// shard's own CPU, so it must be faster by a fifth in three quarters of the rounds.
+fn faster_way(rounds: &[ProbeRound]) -> (Durability, Duration) {
+    let wins = rounds.iter().filter(|round| round.fdatasync * 5 < round.dsync * 4).count();
+    let (durability, mut took): (_, Vec<_>) = match 4 * wins >= 3 * rounds.len().max(ROUNDS_MIN) {
+        true => (Durability::Fdatasync, rounds.iter().map(|round| round.fdatasync).collect()),
+        false => (Durability::Dsync, rounds.iter().map(|round| round.dsync).collect()),
+    };
+    took.sort_unstable();
+    (durability, took[took.len() / 2])
+}
+
+/// Writes in both ways in turn, so that other work on the disk slows both alike.
+fn probe(path: &Path) -> io::Result<Vec<ProbeRound>> {
     let plain = open_direct(path, true, 0)?;
     plain.write_all_at(AlignedMemory::zeroed(SCRATCH_BYTES).bytes(), 0)?;
     plain.sync_all()?;
     let synced = open_direct(path, false, libc::O_DSYNC)?;
-    let dsync = median(&synced, |_| Ok(()))?;
-    let fdatasync = median(&plain, File::sync_data)?;
-    Ok((dsync, fdatasync))
-}
-
-fn median(file: &File, then: impl Fn(&File) -> io::Result<()>) -> io::Result<Duration> {
     let memory = AlignedMemory::zeroed(WRITE_BYTES);
     let began = Instant::now();
-    let mut took = Vec::with_capacity(TRIES_MAX);
-    while took.len() < TRIES_MAX && (took.is_empty() || began.elapsed() < TRY_FOR) {
-        let at = (took.len() * WRITE_BYTES) % SCRATCH_BYTES;
-        let one = Instant::now();
-        file.write_all_at(memory.bytes(), at as u64)?;
-        then(file)?;
-        took.push(one.elapsed());
+    let mut rounds = Vec::with_capacity(ROUNDS_MAX);
+    while rounds.len() < ROUNDS_MAX && (rounds.is_empty() || began.elapsed() < TRY_FOR) {
+        let at = (rounds.len() * 2 * WRITE_BYTES % SCRATCH_BYTES) as u64;
+        let first = Instant::now();
+        synced.write_all_at(memory.bytes(), at)?;
+        let second = Instant::now();
+        plain.write_all_at(memory.bytes(), at + WRITE_BYTES as u64)?;
+        plain.sync_data()?;
+        rounds.push(ProbeRound { dsync: second - first, fdatasync: second.elapsed() });
     }
-    took.sort_unstable();
-    Ok(took[took.len() / 2])
+    Ok(rounds)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fdatasync_is_only_taken_if_it_wins_clearly_and_in_most_rounds() {
+        let chosen = |won: usize, by_micros: u64, lost: usize| {
+            let round = |micros| ProbeRound {
+                dsync: Duration::from_millis(1),
+                fdatasync: Duration::from_micros(micros),
+            };
+            faster_way(&[vec![round(1000 - by_micros); won], vec![round(1000); lost]].concat())
+        };
+        assert_eq!(chosen(30, 300, 10), (Durability::Fdatasync, Duration::from_micros(700)));
+        for (won, by_micros, lost) in [(29, 300, 11), (40, 150, 0), (2, 900, 0)] {
+            assert_eq!(chosen(won, by_micros, lost), (Durability::Dsync, Duration::from_millis(1)));
+        }
+    }
 }
