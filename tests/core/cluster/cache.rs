@@ -443,6 +443,21 @@ fn a_leader_keeps_what_an_absent_member_lacks_and_followers_keep_nothing() {
 }
 
 #[test]
+fn followers_that_keep_up_make_a_leader_ask_for_no_memory() {
+    let (cluster, leader, [away, _]) = with_roles(kept::cluster(3));
+    let mut load = Load { value_bytes: 3500, pause_ms: 200, ..Load::on(cluster) };
+    load.run(20, &mut []);
+    assert_eq!(load.cluster.cache_use(leader).growth, Growth::None);
+    load.cluster.kill(away);
+    load.run(30, &mut []);
+    assert_eq!(load.cluster.cache_use(leader).growth, Growth::Needed);
+    load.cluster.restart(away);
+    load.run(10, &mut []);
+    assert_eq!(load.cluster.replica_lag(away).map(|lag| lag.bytes), Some(0));
+    assert_eq!(load.cluster.read_bytes(leader), 0);
+}
+
+#[test]
 fn a_leader_that_is_deposed_forgets_its_consumers() {
     let (cluster, old, _) = with_roles(kept::cluster(3));
     let mut load = Load::on(cluster);

@@ -7,7 +7,7 @@
 //! | user | first needed entry |
 //! |---|---|
 //! | a consumer, a mirror, a queue or a move | a little before its next record |
-//! | a follower | the end of the follower's journal |
+//! | a follower | the end of its journal, once that may leave the recent entries |
 //! | tiered storage | the first record that isn't uploaded |
 //! | a first consumer, once another has come late | some seconds back, if memory is free |
 //! | settle jobs that will copy small runs | the journal's start, if memory is free |
@@ -38,6 +38,9 @@ const ROUND_PAUSE: Duration = Duration::from_millis(250);
 /// `IDLE_INTERVAL` applies if no entries wait.
 const WAITING_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+/// A follower needs no older entries if the recent ones would cover its standstill for this long.
+/// That is enough for another round, and for the node to grant memory.
+const NEEDS_AHEAD: Duration = Duration::from_millis(600);
 /// Entries stay cached for this long behind the slowest reader, up to `REPEAT_BYTES_MAX`. A
 /// consumer that restarts goes back to its committed offset, and reads them again.
 const REPEAT_TIME: Duration = Duration::from_secs(2);
@@ -266,6 +269,12 @@ impl Needs {
         let shard_rate: u64 = self.histories.values().map(|history| history.rate).sum();
         let history = self.histories.get_mut(&scan.group)?;
         let for_members = history.first_for_members(group, age.unwrap_or(JOURNAL_CACHE_AGE), now);
+        // Memory for older entries is fresh, and followers that keep up would never use it.
+        let coming = history.rate * NEEDS_AHEAD.as_millis() as u64 / 1000;
+        let for_members = for_members.filter(|first| {
+            let lacked = journal.append_position().0.saturating_sub(first.0);
+            *first < journal.recent_start() || lacked + coming > journal.recent_bytes_max() as u64
+        });
         let (for_records, spare_from) = match age {
             None => (Some(scan.first_undeleted(journal, now)), None),
             Some(age) => {
