@@ -59,10 +59,28 @@ impl AlignedMemory {
     /// Each page is written. A single system call for all of them would hold the lock of the
     /// process's address space, and other threads could wait for that.
     pub(crate) fn touch(&mut self) {
-        for byte in self.bytes_mut().iter_mut().step_by(ENTRY_ALIGN_BYTES) {
-            // SAFETY: a reference is valid for a write.
-            unsafe { std::ptr::write_volatile(byte, 0) };
+        for index in 0..self.bytes / HUGE_PAGE_BYTES {
+            // SAFETY: the memory is borrowed exclusively.
+            unsafe { self.touch_huge_page(index) };
         }
+    }
+
+    /// Like `touch`, for the huge page with this index. Its content is lost.
+    ///
+    /// # Safety
+    /// Nothing may use that page meanwhile.
+    pub(crate) unsafe fn touch_huge_page(&self, index: usize) {
+        let page = self.huge_page(index).cast::<u8>();
+        for at in (0..HUGE_PAGE_BYTES).step_by(ENTRY_ALIGN_BYTES) {
+            // SAFETY: the byte lies within the page, which the caller has for itself.
+            unsafe { page.add(at).write_volatile(0) };
+        }
+    }
+
+    fn huge_page(&self, index: usize) -> NonNull<c_void> {
+        assert!((index + 1) * HUGE_PAGE_BYTES <= self.bytes, "the page is part of the memory");
+        let page = NonNull::new(self.start.wrapping_add(index * HUGE_PAGE_BYTES).cast());
+        page.expect("a mapping has an address")
     }
 
     /// A pointer to the memory's first byte, for an owner that hands out parts of the memory and
@@ -77,9 +95,7 @@ impl AlignedMemory {
     /// # Safety
     /// Nothing may use that page meanwhile.
     pub(crate) unsafe fn release_huge_page(&self, index: usize) {
-        assert!((index + 1) * HUGE_PAGE_BYTES <= self.bytes, "the page is part of the memory");
-        let page = NonNull::new(self.start.wrapping_add(index * HUGE_PAGE_BYTES).cast());
-        let page = page.expect("a mapping has an address");
+        let page = self.huge_page(index);
         // SAFETY: the huge page lies within the mapping, and the caller has no use for its content.
         let _ = unsafe { madvise(page, HUGE_PAGE_BYTES, MmapAdvise::MADV_DONTNEED) };
     }

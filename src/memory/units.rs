@@ -55,8 +55,7 @@ impl Units {
         while start < all {
             let end = self.next(start..all.min(start + count), true);
             if end - start == count {
-                self.flip(start..end);
-                self.in_use += count;
+                self.take_exactly(start..end);
                 return Some(start);
             }
             longest = longest.max(end - start);
@@ -64,6 +63,13 @@ impl Units {
         }
         self.longest_gap = longest;
         None
+    }
+
+    /// Takes these units, which must be free.
+    #[inline]
+    pub fn take_exactly(&mut self, units: Range<usize>) {
+        self.in_use += units.len();
+        self.flip(units);
     }
 
     /// Frees units that were taken.

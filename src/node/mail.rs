@@ -10,9 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::cache::Grant;
+use crate::cache::grant::Grant;
 use crate::counters::Counters;
 use crate::os::channel;
+use crate::os::disk_memory::FreshPages;
 use crate::registry::SchemaMail;
 use hutong_core::dense::Report;
 use hutong_core::journal::source::GroupFiles;
@@ -84,6 +85,8 @@ pub enum ShardMail {
     Schemas(Box<SchemaMail>),
     /// The shard gets more or less memory for its journal cache.
     Cache(Box<Grant>),
+    /// Pages of this shard, which another thread has faulted in.
+    Touched(FreshPages),
     /// Answer a question between two turns.
     Ask(ShardQuestion),
     /// Stop: accept no more clients, and finish what is under way.

@@ -7,11 +7,15 @@
 //!
 //! - `bounds`: the most memory that the cache may take
 //! - `free_memory`: how much memory the host, the cgroups and the limits of the process leave
+//! - `grant`: the mail that tells a shard its limit
 //! - `shares`: decides which shard gets memory, and which gives some back
+//! - `pages_ahead`: has pages faulted in while a shard's recent entries still grow
 //! - `shard_side`: what a shard reports, and how it gives memory back
 
 mod bounds;
 mod free_memory;
+pub mod grant;
+mod pages_ahead;
 mod shard_side;
 mod shares;
 
@@ -23,10 +27,12 @@ pub use bounds::CacheBounds;
 pub use shard_side::ShardCache;
 
 use crate::mail::{Mailbox, ShardMail};
-use crate::os::disk_memory::{ARENA_BYTES, ReadyArena};
-use crate::os::host;
+use crate::os::disk_memory::{ARENA_BYTES, FreshPages, ReadyArena};
+use crate::os::{channel, host};
 use free_memory::{FreeBytes, FreeMemory};
+use grant::Grant;
 use hutong_core::shard::boundary::cache::CacheLimit;
+use pages_ahead::PagesAhead;
 use shard_side::CacheDemand;
 use shares::{CacheShares, Supply};
 
@@ -39,13 +45,13 @@ const GLANCE_PAUSE_MIN: Duration = Duration::from_millis(5);
 /// The log tells of a shortage of memory at most this often.
 const NOTE_PAUSE: Duration = Duration::from_secs(600);
 
-/// A shard's new limit, with the memory that it may have gained.
+/// A job for the thread that gets new memory ready.
 #[derive(Debug)]
-pub struct Grant {
-    pub limit: CacheLimit,
-    pub arena: Option<ReadyArena>,
-    /// Whether the memory beyond a lower limit is needed elsewhere.
-    pub is_pressing: bool,
+enum MemoryOrder {
+    /// An arena for older entries. It goes to the thread that decides.
+    Arena,
+    /// Pages for the recent entries of the shard with this mailbox.
+    Pages(FreshPages, Mailbox),
 }
 
 /// Starts the threads, unless the cache has no memory for older entries. Returns the side of each
@@ -54,16 +60,28 @@ pub struct Grant {
 /// # Errors
 /// If the system refuses a thread.
 pub(crate) fn start(bounds: CacheBounds, mailboxes: &[Mailbox]) -> io::Result<Vec<ShardCache>> {
-    let demands: Vec<Arc<CacheDemand>> = mailboxes.iter().map(|_| Arc::default()).collect();
-    let sides = demands.iter().cloned().map(ShardCache::new).collect();
     if bounds.node_arenas() == 0 {
-        return Ok(sides);
+        return Ok(mailboxes.iter().map(|_| ShardCache::default()).collect());
     }
-    let (order, orders) = flume::bounded(1);
+    let demands: Vec<Arc<CacheDemand>> = mailboxes.iter().map(|_| Arc::default()).collect();
+    let (order, mut orders) = channel::blocking()?;
+    let sides = demands.iter().zip(mailboxes).map(|(demand, mailbox)| {
+        ShardCache::new(demand.clone(), PagesAhead::new(order.clone(), mailbox.clone()))
+    });
+    let sides = sides.collect();
     let (deliver, deliveries) = flume::bounded(1);
     std::thread::Builder::new().name("cache-memory".to_string()).spawn(move || {
         host::lower_thread_priority();
-        while orders.recv().is_ok() && deliver.send(ReadyArena::new()).is_ok() {}
+        // A receiver that is gone needs no memory.
+        while let Ok(order) = orders.wait(None) {
+            match order {
+                MemoryOrder::Arena => _ = deliver.send(ReadyArena::new()),
+                MemoryOrder::Pages(mut pages, shard) => {
+                    pages.touch();
+                    let _ = shard.unbounded_send(ShardMail::Touched(pages));
+                }
+            }
+        }
     })?;
     let watch = CacheWatch {
         bounds,
@@ -90,7 +108,7 @@ struct CacheWatch {
     demands: Vec<Arc<CacheDemand>>,
     mailboxes: Vec<Mailbox>,
     /// Asks the other thread for one arena.
-    order: flume::Sender<()>,
+    order: channel::Sender<MemoryOrder>,
     /// The shard that gets the arena which is being made ready.
     ordered_for: Option<usize>,
     /// When the log last told of a shortage.
@@ -114,8 +132,10 @@ impl CacheWatch {
                 next_glance = Instant::now() + self.glance();
             }
             if self.ordered_for.is_none() {
-                self.ordered_for =
-                    self.shares.next_to_grow().filter(|_| self.order.send(()).is_ok());
+                self.ordered_for = self
+                    .shares
+                    .next_to_grow()
+                    .filter(|_| self.order.unbounded_send(MemoryOrder::Arena).is_ok());
             }
         }
     }

@@ -7,9 +7,12 @@ use std::time::{Duration, Instant};
 
 use nix::time::{ClockId, clock_gettime};
 
-use super::Grant;
+use super::grant::Grant;
+use super::pages_ahead::PagesAhead;
 use super::shares::Need;
-use crate::os::disk_memory::{ARENA_BYTES, release_gradually, release_surplus, reserve_arenas};
+use crate::os::disk_memory::{
+    ARENA_BYTES, FreshPages, release_gradually, release_surplus, reserve_arenas,
+};
 use hutong_core::shard::boundary::cache::{CacheLimit, CacheUse, Growth};
 
 /// A shard asks for the memory that it will need in this many ticks, at the rate of the last one.
@@ -73,6 +76,8 @@ impl ShardWork {
 #[derive(Debug, Default)]
 pub struct ShardCache {
     demand: Arc<CacheDemand>,
+    /// `None` on a node that has no memory for more than its recent entries.
+    pages_ahead: Option<PagesAhead>,
     /// Whether a tick has passed since the last report.
     is_report_due: bool,
     wanted_bytes: u64,
@@ -90,8 +95,13 @@ pub struct ShardCache {
 }
 
 impl ShardCache {
-    pub(super) fn new(demand: Arc<CacheDemand>) -> ShardCache {
-        ShardCache { demand, ..ShardCache::default() }
+    pub(super) fn new(demand: Arc<CacheDemand>, pages_ahead: PagesAhead) -> ShardCache {
+        ShardCache { demand, pages_ahead: Some(pages_ahead), ..ShardCache::default() }
+    }
+
+    /// Takes back the pages that another thread has faulted in.
+    pub(crate) fn on_touched(&mut self, pages: FreshPages) {
+        self.pages_ahead.as_mut().expect("it has ordered them").on_touched(pages);
     }
 
     /// Takes a grant, and returns the limit for the core.
@@ -135,6 +145,9 @@ impl ShardCache {
             return;
         }
         let used = cache_use();
+        if let Some(pages_ahead) = &mut self.pages_ahead {
+            pages_ahead.tick(used.recent_bytes);
+        }
         let before = std::mem::replace(&mut self.wanted_bytes, used.wanted_bytes);
         let appended = used.wanted_bytes.saturating_sub(before) as usize;
         let work = if appended > 0 { ShardWork::now(used.produced) } else { None };

@@ -6,8 +6,9 @@
 
 use std::time::Duration;
 
+use super::CHECK_INTERVAL;
 use super::bounds::CacheBounds;
-use crate::os::disk_memory::ARENA_BYTES;
+use crate::os::disk_memory::{ARENA_BYTES, GRADUAL_BYTES_PER_SECOND};
 
 /// After memory was short, the cache doesn't grow for this many checks.
 const CALM_CHECKS: u32 = 50;
@@ -16,7 +17,9 @@ const SURPLUS_CHECKS: u32 = 50;
 /// It then gives back one arena in this many checks.
 const RELEASE_CHECKS: u32 = 5;
 /// The same for a shard that writes, and so frees its pages gradually.
-const GRADUAL_RELEASE_CHECKS: u32 = 80;
+const GRADUAL_RELEASE_CHECKS: u32 =
+    (ARENA_BYTES / GRADUAL_BYTES_PER_SECOND * CHECKS_PER_SECOND) as u32;
+const CHECKS_PER_SECOND: usize = 1000 / CHECK_INTERVAL.as_millis() as usize;
 /// A shard only gives memory to another one if its cache covers more time by this factor, and by
 /// `LEAD`.
 const LEAD_FACTOR: f64 = 1.25;

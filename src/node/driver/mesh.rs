@@ -49,6 +49,10 @@ pub(crate) async fn receive_mail(io: Rc<ShardIo>, mut mail: channel::Receiver<Sh
             io.inbox.turn_done().await;
         }
         let input = match mail {
+            ShardMail::Touched(pages) => {
+                io.cache.borrow_mut().on_touched(pages);
+                continue;
+            }
             ShardMail::Ask(question) => {
                 io.ask(question);
                 continue;

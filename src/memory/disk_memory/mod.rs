@@ -12,13 +12,18 @@
 //! They save more than buffers that are registered with io_uring, and don't count as locked memory
 //! (`kernel-notes/004-locked-memory.md`).
 
+mod fresh_pages;
+
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use crate::aligned::{AlignedMemory, HUGE_PAGE_BYTES};
 use crate::units::Units;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+
+pub use fresh_pages::FreshPages;
 
 /// The size of an arena. A larger buffer gets a mapping of its own.
 pub const ARENA_BYTES: usize = 32 << 20;
@@ -32,8 +37,8 @@ const IDLE_LOOKS: u8 = 10;
 /// How many idle huge pages one call of `release_idle_memory` gives back to the system, at most.
 /// The shard does nothing else during that call.
 const RELEASED_PAGES_MAX: usize = 8;
-/// The same limit while memory goes back [gradually](release_gradually).
-const GRADUAL_PAGES_MAX: usize = 2;
+/// The same limit in bytes, while memory goes back [gradually](release_gradually).
+pub const GRADUAL_BYTES_PER_SECOND: usize = 4 << 20;
 /// How many huge pages one call of [`release_surplus`] gives back, at most. That takes some
 /// milliseconds.
 const SURPLUS_PAGES_MAX: usize = 128;
@@ -88,7 +93,9 @@ impl ArenaPool {
 
 /// An arena: a mapping of memory that is divided into units for buffers.
 struct Arena {
-    memory: AlignedMemory,
+    memory: Arc<AlignedMemory>,
+    /// The first byte of `memory`. Each use of a buffer needs it.
+    start: *mut u8,
     state: RefCell<ArenaState>,
     is_draining: Cell<bool>,
 }
@@ -111,7 +118,8 @@ impl Arena {
     fn new(memory: AlignedMemory, looks_left: u8) -> Rc<Arena> {
         let units = Units::new(ARENA_BYTES / UNIT_BYTES);
         let state = RefCell::new(ArenaState { units, looks_left: [looks_left; PAGES] });
-        Rc::new(Arena { memory, state, is_draining: Cell::new(false) })
+        let start = memory.as_ptr();
+        Rc::new(Arena { memory: Arc::new(memory), start, state, is_draining: Cell::new(false) })
     }
 
     fn is_unused(&self) -> bool {
@@ -173,7 +181,7 @@ pub fn reserve_arenas(count: usize) {
     POOL.with_borrow_mut(|pool| pool.reserved = count);
 }
 
-/// While this is on, only [`release_idle_memory`] gives memory back, a few pages at a time. The
+/// While this is on, [`release_idle_memory`] and dropped buffers give memory back page by page. The
 /// host of a virtual machine may stop the disk while it takes pages back (`kernel-notes/016-*`).
 pub fn release_gradually(is_on: bool) {
     POOL.with_borrow_mut(|pool| pool.is_gradual = is_on);
@@ -199,9 +207,6 @@ pub fn drain_surplus_arenas() {
 /// without waiting for it to be idle. Returns whether more may be left.
 pub fn release_surplus() -> bool {
     POOL.with_borrow_mut(|pool| {
-        if pool.is_gradual {
-            return false;
-        }
         let mut released = 0;
         while released < SURPLUS_PAGES_MAX && pool.remove_unused() {
             released += PAGES;
@@ -230,7 +235,10 @@ pub fn release_idle_memory() {
     POOL.with_borrow_mut(|pool| {
         // A busy cache keeps its unused pages, so that they are ready when a reader falls behind.
         let pages_kept = if pool.reserved > 1 { pool.arenas_kept() * PAGES } else { 0 };
-        let pages_max = if pool.is_gradual { GRADUAL_PAGES_MAX } else { RELEASED_PAGES_MAX };
+        let pages_max = match pool.is_gradual {
+            true => GRADUAL_BYTES_PER_SECOND / HUGE_PAGE_BYTES,
+            false => RELEASED_PAGES_MAX,
+        };
         let released_max = pages_max.min(pool.resident_pages().saturating_sub(pages_kept));
         for arena in &pool.arenas {
             let state = &mut *arena.state.borrow_mut();
@@ -302,7 +310,7 @@ impl DiskBuffer {
     #[inline]
     fn start(&self) -> *mut u8 {
         // SAFETY: the buffer's units are within the arena.
-        unsafe { self.arena.memory.as_ptr().add(self.at as usize * UNIT_BYTES) }
+        unsafe { self.arena.start.add(self.at as usize * UNIT_BYTES) }
     }
 
     /// The content.
@@ -473,7 +481,6 @@ mod tests {
             let buffers = [(); 6].map(|()| DiskBuffer::take(ARENA_BYTES));
             drop(buffers);
             drain_surplus_arenas();
-            assert!(!release_surplus());
             (1..IDLE_LOOKS).for_each(|_| release_idle_memory());
             for seconds in 0..PAGES {
                 assert_eq!(resident_bytes(), 6 * ARENA_BYTES - seconds * (4 << 20));
