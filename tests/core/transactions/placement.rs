@@ -1,4 +1,6 @@
-//! Tests transactions whose groups have no node in common, move, or are lost.
+//! Tests transactions whose groups lie on different shards or nodes, move, or are lost.
+
+use kafka_protocol::messages::ProduceRequest;
 
 use hutong_core::shard::peers::wire::admin_call::Change;
 use hutong_protocol::kafka::trash_fields::Deletion;
@@ -6,7 +8,8 @@ use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::{create_topic, delete_topics};
 use hutong_testkit::transactions::{
-    ABORT, ALL, COMMIT, COORDINATOR, FAR, Layout, NEAR, Partition, Producer, Protocol, in_each,
+    ABORT, ALL, COMMIT, COORDINATOR, FAR, Layout, MEMBER, NEAR, Partition, Producer, Protocol,
+    in_each, produced, record,
 };
 
 /// A partition whose only replica is on another node than the coordinator's leader.
@@ -85,4 +88,26 @@ fn a_transaction_that_its_coordinator_does_not_know_is_aborted() {
         cluster.until(6000, |cluster| cluster.written(FAR) == ["orphan", ABORT]);
         assert_eq!(cluster.state_of(&producer), "Ongoing");
     });
+}
+
+#[test]
+fn producers_that_share_a_connection_share_a_write_of_the_coordinator_and_keep_their_order() {
+    let cluster = &mut Layout::Shards.start();
+    let names = ["a", "b", "c", "d", "e", "f"];
+    let mut producers = names.map(|name| {
+        let id = cluster.id_beside(NEAR, name);
+        Producer::start_as(cluster, &id, Protocol::V2)
+    });
+    let connection = cluster.new_connection(MEMBER);
+    let entries = cluster.entries(NEAR);
+    let calls = Vec::from_iter(producers.iter().zip(names).map(|(producer, value)| {
+        let request = producer.produce_request(cluster, &[FAR], &[record(value)]);
+        cluster.send_on(connection, Protocol::V2.version::<ProduceRequest>(), &request)
+    }));
+    for (call, offset) in calls.into_iter().zip(0..) {
+        assert_eq!(produced(&call.answer(cluster)), Ok(offset));
+    }
+    assert_eq!(cluster.entries(NEAR) - entries, 1);
+    producers.iter_mut().for_each(|producer| producer.commit(cluster));
+    assert_eq!(cluster.committed(FAR), names);
 }

@@ -86,6 +86,9 @@ impl Shard {
             }
             self.clients.connections.put_back(connection, read);
         }
+        if std::mem::take(&mut self.apis.transactions.has_parked_records) {
+            self.transacting(now).enrol_ahead(connection);
+        }
         self.clients.connections.end_tally();
         self.clients.connections.update_pause(connection, &mut self.outputs);
     }

@@ -37,6 +37,8 @@ pub struct Transactions {
     pub(crate) waitlist: Waitlist<Reply>,
     /// The requests that wait for a block of producer ids.
     pub(super) without_id: Vec<Caller>,
+    /// Whether the connection that is being read has just had a Produce request parked.
+    pub(crate) has_parked_records: bool,
     /// The requests whose wait is over, and that must now be handled again.
     pub resumable: Vec<Parked>,
 }

@@ -366,6 +366,23 @@ impl Connections {
         frame_at(&read.bytes, read.at)
     }
 
+    /// The first requests in a connection's backlog, with the ids that they will get. They aren't
+    /// taken.
+    pub(crate) fn waiting_requests(
+        &mut self,
+        id: ConnectionId,
+        count_max: usize,
+    ) -> Vec<(RequestId, Bytes)> {
+        let Some(connection) = self.find(id) else { return Vec::new() };
+        let frames = connection.backlog.iter().flat_map(|ReceivedFrames { bytes, at }| {
+            std::iter::successors(frame_at(bytes, *at), |before| frame_at(bytes, before.end))
+                .map(|frame| bytes.slice(frame))
+        });
+        let ids =
+            (connection.next_request..).map(|sequence| RequestId { connection: id, sequence });
+        ids.zip(frames).take(count_max).collect()
+    }
+
     /// The slot of a connection. Requests of one connection often follow each other, and so do
     /// their responses. So the connection that was found last is checked first.
     #[inline]
