@@ -204,6 +204,12 @@ pub fn entry_bytes(runs: &[Run]) -> usize {
     align_up(ENTRY_HEADER_BYTES + runs.len() * RUN_BYTES + data)
 }
 
+/// The size that the entry at the front of `bytes` claims to have, padding included.
+pub fn entry_bytes_at(bytes: &[u8]) -> Option<usize> {
+    let position = Position(u64_at(bytes.get(..ENTRY_HEADER_BYTES)?, 16));
+    EntryHead::read(bytes, position).map(|head| head.entry_bytes())
+}
+
 /// Writes a whole entry to `into`, whose size must be what `entry_bytes` returned. `fill` writes
 /// the data of all runs. Returns the checksum.
 pub fn write_entry(

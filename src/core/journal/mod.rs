@@ -289,9 +289,9 @@ impl Journal {
     /// # Errors
     /// A message, if this entry doesn't follow the last one here. Then the journals of the two
     /// nodes differ, and this node must not continue.
-    pub(crate) fn adopt(&mut self, head: &EntryHead, bytes: &[u8]) -> Result<Appended, String> {
+    pub(crate) fn adopt(&mut self, head: &EntryHead, buffer: Buffer) -> Result<Appended, String> {
         let position = head.header.position;
-        let due = self.due(bytes.len());
+        let due = self.due(buffer.bytes().len());
         if due != Some(position) {
             return Err(format!(
                 "entry {} of node {} lies at position {position}, and here it is due at {}",
@@ -307,7 +307,6 @@ impl Journal {
                 head.header.index, head.header.leader, head.header.previous_crc, self.last_crc
             ));
         }
-        let buffer = Buffer::copy_of(bytes);
         Ok(self.push(position, head.header.index, head.crc, buffer))
     }
 

@@ -148,7 +148,10 @@ impl Shard {
                 self.admission().on_certificate_refused(connection, &why, now);
             }
             Input::Frames { connection, frames } if self.peers.is_link(connection) => {
-                self.peers.on_frames(connection, frames, now.time);
+                self.peers.on_frames(connection, frames, None, now.time);
+            }
+            Input::EntryFrame { connection, frame, entry } => {
+                self.peers.on_frames(connection, frame, Some(entry), now.time);
             }
             Input::Frames { connection, frames } => {
                 self.clients.connections.received(connection, frames)

@@ -1,8 +1,8 @@
 //! The inbox holds everything that happens to a shard until its next turn.
 //!
 //! A reader that has put frames in waits for the turn that takes them. So there is never more than
-//! one read of a connection in the inbox. All of them together have no more than
-//! `INBOX_FRAME_BYTES_MAX` and one more read.
+//! one read of a client in the inbox. Only a leader's large entries may follow each other. All
+//! reads together have no more than `INBOX_FRAME_BYTES_MAX` and one more read.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -27,6 +27,8 @@ pub struct Inbox {
     /// How many turns of the shard have ended.
     done: Cell<u64>,
     turn_waiters: RefCell<Vec<Waker>>,
+    /// The readers that have found no room. They go first, or busy readers could starve them.
+    room_waiters: RefCell<Vec<Waker>>,
     /// Whether a connection has filled its buffer and can read more at once.
     more_to_read: Cell<bool>,
 }
@@ -34,9 +36,12 @@ pub struct Inbox {
 impl Inbox {
     /// Adds an input and wakes the driver.
     pub fn push(&self, input: Input) {
-        if let Input::Frames { frames, .. } = &input {
-            self.frame_bytes.set(self.frame_bytes.get() + frames.len());
-        }
+        let bytes = match &input {
+            Input::Frames { frames, .. } => frames.len(),
+            Input::EntryFrame { entry, .. } => entry.bytes().len(),
+            _ => 0,
+        };
+        self.frame_bytes.set(self.frame_bytes.get() + bytes);
         self.inputs.borrow_mut().push_back(input);
         self.wake_driver();
     }
@@ -66,6 +71,7 @@ impl Inbox {
     /// Ends the turn, and lets the readers of its inputs continue.
     pub(crate) fn end_turn(&self) {
         self.done.set(self.begun.get());
+        self.room_waiters.borrow_mut().drain(..).for_each(Waker::wake);
         self.turn_waiters.borrow_mut().drain(..).for_each(Waker::wake);
     }
 
@@ -86,16 +92,29 @@ impl Inbox {
     }
 
     /// Waits until everything that is in the inbox now was handled.
-    pub(crate) async fn turn_done(&self) {
+    pub(crate) fn turn_done(&self) -> impl Future<Output = ()> {
+        self.wait_in(&self.turn_waiters)
+    }
+
+    /// Like `turn_done`, for a reader that has found no room.
+    pub(crate) fn emptied(&self) -> impl Future<Output = ()> {
+        self.wait_in(&self.room_waiters)
+    }
+
+    fn wait_in(&self, waiters: &RefCell<Vec<Waker>>) -> impl Future<Output = ()> {
         let target = self.begun.get() + 1;
-        poll_fn(|context| {
+        poll_fn(move |context| {
             if self.done.get() >= target {
                 return Poll::Ready(());
             }
-            self.turn_waiters.borrow_mut().push(context.waker().clone());
+            waiters.borrow_mut().push(context.waker().clone());
             Poll::Pending
         })
-        .await;
+    }
+
+    /// Whether a turn was requested.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.ready.get()
     }
 
     /// Ready when a turn was requested.
@@ -105,5 +124,36 @@ impl Inbox {
         }
         *self.driver.borrow_mut() = Some(context.waker().clone());
         Poll::Pending
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::{Arc, Mutex};
+    use std::task::Wake;
+
+    use super::*;
+
+    struct NamedReader(&'static str, Arc<Mutex<Vec<&'static str>>>);
+
+    impl Wake for NamedReader {
+        fn wake(self: Arc<Self>) {
+            self.1.lock().unwrap().push(self.0);
+        }
+    }
+
+    #[test]
+    fn a_reader_without_room_goes_before_the_one_that_has_filled_the_inbox() {
+        let inbox = Inbox::default();
+        let woken = Arc::new(Mutex::default());
+        let waker = |name| Waker::from(Arc::new(NamedReader(name, woken.clone())));
+        assert!(
+            pin!(inbox.turn_done()).poll(&mut Context::from_waker(&waker("busy"))).is_pending()
+        );
+        assert!(pin!(inbox.emptied()).poll(&mut Context::from_waker(&waker("late"))).is_pending());
+        inbox.begin_turn(&mut VecDeque::new());
+        inbox.end_turn();
+        assert_eq!(*woken.lock().unwrap(), ["late", "busy"]);
     }
 }

@@ -128,19 +128,10 @@ pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl F
         }
         let released = core.shard().map_or(0, Shard::released);
         core.advance(now);
-        while let Some(output) = core.poll_output() {
-            match output {
-                Output::Ready => tell(Milestone::Ready),
-                Output::Stopped => return tell(Milestone::Stopped),
-                Output::Fatal { reason } => return tell(Milestone::Fatal(reason)),
-                Output::SecondCluster { reason } => return tell(Milestone::SecondCluster(reason)),
-                Output::SendShard { to, message } => {
-                    if let Err(reason) = send_mail(&io, to, message) {
-                        return tell(Milestone::Fatal(reason));
-                    }
-                }
-                output => perform(&io, now.time, output),
-            }
+        let journal_writes = io.counters.journal_writes.get();
+        if let Some(end) = perform_all(&io, now.time, &mut core, &mut tell) {
+            io.send_responses(false);
+            return tell(end);
         }
         // Questions for the metrics are answered before the turn ends, so that their cost appears
         // in the next report.
@@ -150,7 +141,9 @@ pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl F
             io.access.borrow_mut().follow(shard);
         }
         busy += io.end_outputs(now.time, core.shard().map_or(0, Shard::released) - released);
-        if io.inbox.take_more_to_read() || busy > BUSY_MAX {
+        // The time of these writes doesn't count as busy, so they must not lead from turn to turn.
+        let goes_on = io.send_responses(io.counters.journal_writes.get() > journal_writes);
+        if io.inbox.take_more_to_read() || goes_on || busy > BUSY_MAX {
             busy = Duration::ZERO;
             let_io_in().await;
         }
@@ -170,8 +163,31 @@ pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl F
     }
 }
 
+/// Carries out the outputs of a turn. Returns the milestone that ends the shard, if there is one.
+fn perform_all(
+    io: &Rc<ShardIo>,
+    now: Time,
+    core: &mut impl Core,
+    tell: &mut impl FnMut(Milestone),
+) -> Option<Milestone> {
+    loop {
+        match core.poll_output()? {
+            Output::Ready => tell(Milestone::Ready),
+            Output::Stopped => return Some(Milestone::Stopped),
+            Output::Fatal { reason } => return Some(Milestone::Fatal(reason)),
+            Output::SecondCluster { reason } => return Some(Milestone::SecondCluster(reason)),
+            Output::SendShard { to, message } => {
+                if let Err(reason) = send_mail(io, to, message) {
+                    return Some(Milestone::Fatal(reason));
+                }
+            }
+            output => perform(io, now, output),
+        }
+    }
+}
+
 /// Acts on a connection, unless it has ended.
-fn with(io: &ShardIo, id: ConnectionId, act: impl FnOnce(&Connection)) {
+fn with(io: &ShardIo, id: ConnectionId, act: impl FnOnce(&Rc<Connection>)) {
     if let Some(connection) = io.connection(id) {
         act(&connection);
     }
@@ -181,11 +197,11 @@ fn with(io: &ShardIo, id: ConnectionId, act: impl FnOnce(&Connection)) {
 fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
     match output {
         Output::Respond { connection, parts } => {
-            with(io, connection, |open| open.respond(now, parts))
+            with(io, connection, |open| open.respond(io, now, parts))
         }
         Output::CloseConnection { connection } => with(io, connection, |open| open.close(now)),
-        Output::PauseReading { connection } => with(io, connection, Connection::pause),
-        Output::ResumeReading { connection } => with(io, connection, Connection::resume),
+        Output::PauseReading { connection } => with(io, connection, |open| open.pause()),
+        Output::ResumeReading { connection } => with(io, connection, |open| open.resume()),
         Output::Admit { connection } => with(io, connection, |open| open.admit(io)),
         Output::CheckLogin { connection, check } => {
             io.access.borrow().check_login(connection, check, io.mailbox());

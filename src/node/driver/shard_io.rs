@@ -73,6 +73,8 @@ pub struct ShardIo {
     /// The buffer into which all connections read, one at a time.
     pub scratch: RefCell<ReadBuffer>,
     pub connections: RefCell<FxHashMap<ConnectionId, Rc<Connection>>>,
+    /// The connections that have got responses in this turn, and had none before.
+    pub responding: RefCell<Vec<Rc<Connection>>>,
     /// How many of the shard's connections lead to other nodes.
     pub to_nodes: Cell<usize>,
     /// The most connections of clients. Connections to other nodes aren't limited.
@@ -126,6 +128,7 @@ impl ShardIo {
             reads: DiskUser::ALL.map(|(user, _)| ReadQueue::new(&helper.budget, user)),
             scratch: RefCell::new(ReadBuffer::take(READ_BYTES)),
             connections: RefCell::default(),
+            responding: RefCell::default(),
             to_nodes: Cell::new(0),
             connections_max,
             descriptors_max: host::descriptors_for_clients(mailboxes.len()),
@@ -248,6 +251,15 @@ impl ShardIo {
         self.counters.longest_turn.record(took, now);
         self.counters.release.record(took, released);
         took
+    }
+
+    /// Begins to write the responses of a turn. Returns whether that has made another turn due.
+    pub(crate) fn send_responses(&self, has_begun_journal_write: bool) -> bool {
+        let was_due = self.inbox.is_ready();
+        for connection in self.responding.borrow_mut().drain(..) {
+            connection.begin_write(self, has_begun_journal_write);
+        }
+        !was_due && self.inbox.is_ready()
     }
 
     /// When the last turn had finished all its outputs.

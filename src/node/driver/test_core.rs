@@ -252,6 +252,7 @@ impl Core for EchoCore {
             | Input::Secured { .. }
             | Input::CertificateRefused { .. }
             | Input::LoginChecked { .. }
+            | Input::EntryFrame { .. }
             | Input::Receiving { .. }
             | Input::FromShard { .. }
             | Input::DirectoryMarked { .. }

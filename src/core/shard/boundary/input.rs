@@ -36,6 +36,9 @@ pub enum Input {
     /// One or more complete Kafka frames from a connection, each with its length in front, in the
     /// order in which they arrived. The runtime has checked each length against `FRAME_BYTES_MAX`.
     Frames { connection: ConnectionId, frames: Bytes },
+    /// A frame of another node in two parts: an entry, and what `wire::lone_entry` has returned for
+    /// the bytes in front of it. It means the same as the whole frame, and saves a copy.
+    EntryFrame { connection: ConnectionId, frame: Bytes, entry: Buffer },
     /// A part of a frame has arrived, but the rest hasn't. This event is repeated about once a
     /// second as long as that is so.
     Receiving { connection: ConnectionId },

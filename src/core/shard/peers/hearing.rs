@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::journal::buffer::Buffer;
 use crate::metadata::Layout;
 use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::endpoints::Endpoints;
@@ -33,8 +34,15 @@ pub enum PeerEvent {
     Up { node: NodeId, shards: u16, endpoints: Endpoints, rack: String },
     /// The last connection to a node was closed.
     Down { node: NodeId },
-    /// A Raft message for a group, and where to send the answer.
-    Raft { from: NodeId, group: RaftGroupId, message: Bytes, reply: ReplyTo },
+    /// A Raft message for a group, and where to send the answer. Its entries follow it in
+    /// `message`, unless it has a `lone_entry`.
+    Raft {
+        from: NodeId,
+        group: RaftGroupId,
+        message: Bytes,
+        lone_entry: Option<Buffer>,
+        reply: ReplyTo,
+    },
     /// A member has received a Raft message, and holds all entries up to `index` in memory. The
     /// index is 0 if the member doesn't say.
     Received { from: NodeId, group: RaftGroupId, term: Term, index: LogIndex },
@@ -252,7 +260,8 @@ impl Peers {
             Request::Layout => PeerEvent::AsksLayout { reply },
             Request::Mark { level } => PeerEvent::AsksMark { level, reply },
             Request::Raft { group, message, .. } => {
-                PeerEvent::Raft { from, group, message: bytes.slice_ref(message), reply }
+                let message = bytes.slice_ref(message);
+                PeerEvent::Raft { from, group, message, lone_entry: None, reply }
             }
             Request::Leads { group, term } => PeerEvent::Leads { node: from, group, term },
             Request::Losses { question } => {

@@ -36,6 +36,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::journal::buffer::Buffer;
 use crate::metadata::Layout;
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::output::{Output, ResponseSlice};
@@ -114,8 +115,8 @@ pub struct Peers {
     refused: Refused,
     /// `None` unless this node has founded its cluster from an empty data directory.
     founder: Option<Founder>,
-    /// The frames that weren't handled yet, by their connections.
-    heard: VecDeque<(ConnectionId, Bytes)>,
+    /// The frames that weren't handled yet.
+    heard: VecDeque<HeardFrames>,
     /// Connections that the other side or the network has closed.
     gone: Vec<ConnectionId>,
     /// Connections with something to send.
@@ -123,6 +124,14 @@ pub struct Peers {
     /// Connections that must be closed, with the data to send first.
     closing: Vec<(ConnectionId, Vec<ResponseSlice>)>,
     pub metrics: PeerMetrics,
+}
+
+/// Complete frames from one connection.
+struct HeardFrames {
+    connection: ConnectionId,
+    frames: Bytes,
+    /// See `Input::EntryFrame`.
+    entry: Option<Buffer>,
 }
 
 /// The settings that another node has told in its hello.
@@ -295,15 +304,22 @@ impl Peers {
         link.trust = trust;
         self.metrics.received_bytes += frame.len() as u64;
         self.links.insert(connection, link);
-        self.heard.push_back((connection, frame));
+        self.heard.push_back(HeardFrames { connection, frames: frame, entry: None });
     }
 
     /// Frames have arrived on a connection.
-    pub(crate) fn on_frames(&mut self, connection: ConnectionId, frames: Bytes, now: Time) {
+    pub(crate) fn on_frames(
+        &mut self,
+        connection: ConnectionId,
+        frames: Bytes,
+        entry: Option<Buffer>,
+        now: Time,
+    ) {
         if let Some(link) = self.links.get_mut(&connection) {
             link.last_heard = now;
-            self.metrics.received_bytes += frames.len() as u64;
-            self.heard.push_back((connection, frames));
+            let entry_bytes = entry.as_ref().map_or(0, |entry| entry.bytes().len());
+            self.metrics.received_bytes += (frames.len() + entry_bytes) as u64;
+            self.heard.push_back(HeardFrames { connection, frames, entry });
         }
     }
 
@@ -430,12 +446,18 @@ impl Peers {
     /// Handles all frames that have arrived, dials where that is due, and closes connections that
     /// are silent for too long.
     pub fn advance(&mut self, now: Time, outputs: &mut VecDeque<Output>) {
-        while let Some((connection, frames)) = self.heard.pop_front() {
+        while let Some(HeardFrames { connection, frames, entry }) = self.heard.pop_front() {
+            let first_event = self.events.len();
             if self.links.contains_key(&connection)
                 && let Err(problem) = self.take_frames(connection, &frames, now)
             {
                 self.note(format!("closed the connection to {}: {problem}", self.who(connection)));
                 self.close(connection, now);
+            }
+            if entry.is_some()
+                && let [.., PeerEvent::Raft { lone_entry, .. }] = &mut self.events[first_event..]
+            {
+                *lone_entry = entry;
             }
         }
         for connection in std::mem::take(&mut self.gone) {

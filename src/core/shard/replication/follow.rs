@@ -16,6 +16,7 @@ use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::log::entry::{ControlItem, bytes_grown};
 use crate::shard::log::replay::replay;
 use crate::shard::replication::RaftGroup;
+use crate::shard::replication::entry_bytes::EntryBytes;
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 use hutong_protocol::model::time::Now;
@@ -68,7 +69,7 @@ impl ReceivedAnswer {
 #[derive(Debug)]
 struct WaitingAppend {
     incoming: Incoming,
-    payload: Bytes,
+    payload: EntryBytes,
     reply: Option<ReplyTo>,
 }
 
@@ -130,7 +131,8 @@ impl Following {
         if self.waiting.back().is_some_and(|last| !last.incoming.brings_entries()) {
             self.waiting.pop_back();
         }
-        self.waiting.push_back(WaitingAppend { incoming, payload: Bytes::new(), reply: None });
+        let payload = EntryBytes::InFrame(Bytes::new());
+        self.waiting.push_back(WaitingAppend { incoming, payload, reply: None });
     }
 
     /// Whether this member no longer takes part in its group.
@@ -153,7 +155,7 @@ impl Following {
 struct Staged {
     index: LogIndex,
     term: Term,
-    bytes: Bytes,
+    bytes: EntryBytes,
 }
 
 impl RaftGroup {
@@ -162,7 +164,7 @@ impl RaftGroup {
     pub(crate) fn on_peer_message(
         &mut self,
         incoming: Incoming,
-        payload: Bytes,
+        payload: EntryBytes,
         reply: ReplyTo,
     ) -> Option<ReceivedAnswer> {
         let refused = ReceivedAnswer { to: reply, term: incoming.term(), index: LogIndex(0) };
@@ -184,11 +186,11 @@ impl RaftGroup {
         // An empty queue always takes a message, since one entry may be larger than the queue's
         // limit.
         let is_full = following.waiting_bytes > 0
-            && following.waiting_bytes + payload.len() > self.log.memory.peer_queue;
+            && following.waiting_bytes + payload.bytes().len() > self.log.memory.peer_queue;
         if following.closed || is_full {
             return Some(refused);
         }
-        following.waiting_bytes += payload.len();
+        following.waiting_bytes += payload.bytes().len();
         following.waiting.push_back(WaitingAppend { incoming, payload, reply: Some(reply) });
         None
     }
@@ -313,7 +315,7 @@ impl RaftGroup {
             self.step(incoming);
             return true;
         };
-        self.following.waiting_bytes -= payload.len();
+        self.following.waiting_bytes -= payload.bytes().len();
         match stage(&incoming, &payload) {
             Some(staged) => {
                 let (term, index) = incoming.entries().last().expect("it brings entries");
@@ -343,10 +345,11 @@ impl RaftGroup {
                 break staged;
             }
         };
-        let head = EntryHead::read(&staged.bytes, place.position).expect("it was checked");
-        let appended = self.log.journal.adopt(&head, &staged.bytes)?;
+        let buffer = staged.bytes.into_buffer();
+        let head = EntryHead::read(buffer.bytes(), place.position).expect("it was checked");
+        let appended = self.log.journal.adopt(&head, buffer.clone())?;
         self.log.replayed_date = self.log.replayed_date.max(head.header.appended_at);
-        let entry = Entry::of_buffer(&staged.bytes, place.position);
+        let entry = Entry::of_buffer(buffer.bytes(), place.position);
         let entry = replay(&entry, &mut self.log.partitions, now.time, is_deleted);
         self.log.metrics.entry(0, place.bytes);
         self.log.took(entry, appended.end);
@@ -401,21 +404,21 @@ impl RaftGroup {
 }
 
 /// The entries of a message with their bytes, or `None` if any of them is damaged.
-fn stage(incoming: &Incoming, payload: &Bytes) -> Option<VecDeque<Staged>> {
+fn stage(incoming: &Incoming, payload: &EntryBytes) -> Option<VecDeque<Staged>> {
     let mut staged = VecDeque::new();
     let mut at = 0;
     for ((term, index), place) in incoming.entries().zip(&incoming.places) {
         let end = at + place.bytes as usize;
-        let bytes = payload.get(at..end)?;
-        let entry = Entry::read(bytes, place.position)?;
+        let bytes = payload.part(at..end)?;
+        let entry = Entry::read(bytes.bytes(), place.position)?;
         let header = &entry.header;
         let fits = (header.index, header.term, entry.crc, entry.end())
             == (index, term, place.crc, place.end());
         if !fits {
             return None;
         }
-        staged.push_back(Staged { index, term, bytes: payload.slice(at..end) });
+        staged.push_back(Staged { index, term, bytes });
         at = end;
     }
-    (at == payload.len()).then_some(staged)
+    (at == payload.bytes().len()).then_some(staged)
 }

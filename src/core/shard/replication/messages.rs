@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use crate::journal::buffer::Buffer;
 use crate::replica::{Incoming, LostEntries, Outgoing};
 use crate::shard::boundary::output::{LogLevel, Output, ResponseSlice};
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -11,6 +12,7 @@ use crate::shard::log::entry::Undecodable;
 use crate::shard::peers::wire::snapshot::ReplicaStatus;
 use crate::shard::peers::{Peers, wire};
 use crate::shard::replication::RaftGroup;
+use crate::shard::replication::entry_bytes::EntryBytes;
 use crate::shard::replication::follow::ReceivedAnswer;
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
 use hutong_protocol::model::ack_level::AckLevel;
@@ -31,11 +33,15 @@ impl Replicating<'_> {
         from: NodeId,
         group: RaftGroupId,
         message: &Bytes,
+        lone_entry: Option<Buffer>,
         reply: ReplyTo,
     ) {
         let mut rest = &message[..];
         let incoming = Incoming::decode(from, &mut rest);
-        let payload = message.slice_ref(rest);
+        let payload = match lone_entry {
+            Some(entry) if rest.is_empty() => EntryBytes::InBuffer(entry),
+            _ => EntryBytes::InFrame(message.slice_ref(rest)),
+        };
         if let Some(index) = self.groups.index(group) {
             self.end_listening(index);
         }

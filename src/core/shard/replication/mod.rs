@@ -10,6 +10,7 @@
 //! - `groups`: the groups of a shard, and which of them take part in a turn
 //! - `closed_loop`: whether the next entries should wait for the producers that were just answered
 //! - `follow`: handles the leader's messages, and carries out what Raft asks for
+//! - `entry_bytes`: the bytes of the entries in a leader's message
 //! - `messages`: passes Raft's messages between the groups and the connections to other nodes
 //! - `checksum_chain`: the checksum chain, which tells the log's entries from truncated ones that
 //!   are still on disk
@@ -50,6 +51,7 @@ pub(crate) mod checksum_chain;
 mod closed_loop;
 pub mod counting;
 pub mod disk_health;
+mod entry_bytes;
 mod feed;
 pub mod follow;
 pub mod groups;

@@ -110,6 +110,7 @@ impl Shard {
             | Input::Secured { .. }
             | Input::CertificateRefused { .. }
             | Input::Frames { .. }
+            | Input::EntryFrame { .. }
             | Input::Receiving { .. }
             | Input::Sent { .. }
             | Input::ConnectionClosed { .. }

@@ -177,8 +177,8 @@ impl Shard {
                 self.on_node_up(node, NodeInfo { endpoints, shards, rack, is_up: true });
             }
             PeerEvent::Down { node } => self.on_node_down(node, now),
-            PeerEvent::Raft { from, group, message, reply } => {
-                self.replicating().on_raft(from, group, &message, reply);
+            PeerEvent::Raft { from, group, message, lone_entry, reply } => {
+                self.replicating().on_raft(from, group, &message, lone_entry, reply);
             }
             PeerEvent::Received { from, group, term, index } => {
                 self.on_received(from, group, term, index, now);

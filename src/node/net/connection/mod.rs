@@ -1,17 +1,20 @@
 //! The connection of a client or another node. It has one task that reads frames, and one that
 //! writes responses.
 //!
-//! An idle connection holds no buffer. A reader has at most one read in the inbox, and waits for
+//! An idle connection holds no buffer. A client has at most one read in the inbox, and waits for
 //! the turn that takes it. All that a turn gives to a connection leaves in one write. Timeouts are
 //! found by a regular check of all connections. Timers would have to be set and cleared for every
 //! frame.
+//!
+//! - `entrance`: the TLS handshake of an accepted connection
+//! - `responses`: queues and writes what the core sends
 
 pub(super) mod entrance;
+mod responses;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::io::IoSlice;
 use std::net::{IpAddr, Ipv4Addr, Shutdown};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
@@ -24,6 +27,8 @@ use crate::os::executor::spawn_local;
 use hutong_core::journal::buffer::Buffer;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::ResponseSlice;
+use hutong_core::shard::peers::wire;
+use hutong_protocol::kafka::frame::LENGTH_BYTES;
 use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, ListenerId};
 use hutong_protocol::model::time::Time;
 use hutong_tls::mistakes::is_mistake;
@@ -34,10 +39,6 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const PROGRESS_BYTES_CONTENDED: usize = 64 << 10;
 /// How long a connection over the client limit has to prove that it comes from another node.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The most pieces of responses in one write.
-const WRITE_PIECES_MAX: usize = 256;
-/// Most writes have no more pieces than this.
-const WRITE_PIECES_USUAL: usize = 8;
 
 /// The time that a connection over the limit of clients gets to prove that it is from another node.
 #[derive(Clone, Copy)]
@@ -157,18 +158,6 @@ impl Connection {
         .detach();
     }
 
-    /// Queues a response, which leaves when the turn is over.
-    pub fn respond(&self, now: Time, parts: Vec<ResponseSlice>) {
-        if self.dead.get() {
-            return;
-        }
-        if self.unread_since.get().is_none() {
-            self.unread_since.set(Some(now));
-        }
-        self.queue.borrow_mut().extend(parts);
-        wake(&self.writer);
-    }
-
     /// Calls `show` with each page that unsent responses to a client keep in memory. Connections to
     /// other nodes are skipped, since they have their own limit.
     pub(crate) fn unread_buffers(&self, mut show: impl FnMut(&Buffer)) {
@@ -275,6 +264,8 @@ impl Connection {
         let mut partial = Partial::default();
         let mut progress = 0;
         let mut has_spoken = self.dialed;
+        partial.is_of_node = self.dialed;
+        let mut turn = None;
         loop {
             self.may_read(io).await?;
             let read = poll_fn(|context| self.poll_read(context, io, &mut partial)).await?;
@@ -290,13 +281,19 @@ impl Connection {
                 self.half_frame_since.set(Some(io.clock.time()));
                 progress = 0;
             }
-            let handed_over = cut.frames.is_some();
+            if let Some(entry) = cut.entry {
+                io.inbox.push(entry.into_input(self.id));
+                turn = Some(io.inbox.turn_done());
+            }
             if let Some(frames) = cut.frames {
                 if !has_spoken {
                     has_spoken = true;
                     self.speaks_first(io, &frames)?;
+                    partial.is_of_node =
+                        self.to_node.get() && wire::is_hello(&frames[LENGTH_BYTES..]);
                 }
                 io.inbox.push(Input::Frames { connection: self.id, frames });
+                turn = Some(io.inbox.turn_done());
             }
             if let Some(total) = cut.reserve {
                 // The wait for memory isn't the client's fault, so it doesn't count toward the
@@ -306,8 +303,15 @@ impl Connection {
                 partial.grant(total, reservation);
                 self.half_frame_since.set(Some(io.clock.time()));
             }
-            if handed_over {
-                io.inbox.turn_done().await;
+            // The entries of all Raft groups that a leader has sent together stay in one turn.
+            if partial.reads_entries() {
+                if io.inbox.has_room() && cut.paid.is_none() {
+                    continue;
+                }
+                io.inbox.has_more_to_read();
+            }
+            if let Some(turn) = turn.take() {
+                turn.await;
             }
             if let Some(_paid) = cut.paid.filter(|_| self.paused.get()) {
                 self.held_since.set(Some(io.clock.time()));
@@ -338,7 +342,7 @@ impl Connection {
             if io.inbox.has_room() {
                 return Ok(());
             }
-            io.inbox.turn_done().await;
+            io.inbox.emptied().await;
         }
     }
 
@@ -365,15 +369,16 @@ impl Connection {
         };
         io.counters.reads.up();
         io.counters.received_bytes.add(read as u64);
-        if read == asked || !transport.stream.is_drained() {
-            io.inbox.has_more_to_read();
-        }
+        let has_more = read == asked || !transport.stream.is_drained();
         let cut = match is_unauthenticated {
             true => partial.take_from_unauthenticated(&scratch, read),
             false => partial.take(&mut scratch, read, |total| {
                 io.budgets.try_reserve(total, self.to_node.get())
             }),
         };
+        if has_more && !partial.reads_entries() {
+            io.inbox.has_more_to_read();
+        }
         match cut {
             Ok(cut) => Poll::Ready(Ok(Some((read, cut)))),
             Err(bad) => {
@@ -384,57 +389,6 @@ impl Connection {
         }
     }
 
-    async fn write_all(&self, io: &ShardIo) -> Result<(), Ended> {
-        loop {
-            poll_fn(|context| {
-                if self.dead.get() || (self.closing.get() && self.queue.borrow().is_empty()) {
-                    return Poll::Ready(Err(Ended));
-                }
-                if !self.queue.borrow().is_empty() {
-                    return Poll::Ready(Ok(()));
-                }
-                *self.writer.borrow_mut() = Some(context.waker().clone());
-                Poll::Pending
-            })
-            .await?;
-            if self.handed_at.get().is_none() {
-                // The response counts as handed to its connection at the end of the shard's last
-                // turn. Had an earlier turn queued it, the task that writes to the socket would
-                // have run before.
-                self.handed_at.set(Some(io.turn_end()));
-            }
-            let sent = poll_fn(|context| self.poll_write(context, io)).await?;
-            self.took(sent, io);
-        }
-    }
-
-    fn poll_write(&self, context: &mut Context<'_>, io: &ShardIo) -> Poll<Result<usize, Ended>> {
-        if self.dead.get() {
-            return Poll::Ready(Err(Ended));
-        }
-        // A long list of pieces would take time to initialize.
-        let written = match self.queue.borrow().len() {
-            ..=WRITE_PIECES_USUAL => self.write_pieces::<WRITE_PIECES_USUAL>(context),
-            _ => self.write_pieces::<WRITE_PIECES_MAX>(context),
-        };
-        written.map_err(|error| self.broken(io, &error))
-    }
-
-    /// Writes from the first `COUNT` parts of the queue.
-    fn write_pieces<const COUNT: usize>(
-        &self,
-        context: &mut Context<'_>,
-    ) -> Poll<std::io::Result<usize>> {
-        let queue = self.queue.borrow();
-        let mut pieces = [IoSlice::new(&[]); COUNT];
-        let mut skip = self.sent_of_first.get();
-        for (piece, part) in pieces.iter_mut().zip(queue.iter()) {
-            *piece = IoSlice::new(&bytes_of(part)[skip..]);
-            skip = 0;
-        }
-        self.transport.borrow_mut().poll_write(context, &pieces[..queue.len().min(COUNT)])
-    }
-
     /// Logs an error of TLS. Errors of the socket are everyday events, and aren't logged.
     #[cold]
     fn broken(&self, io: &ShardIo, error: &std::io::Error) -> Ended {
@@ -442,47 +396,6 @@ impl Connection {
             self.warn(io, error);
         }
         Ended
-    }
-
-    /// Removes the bytes that were sent from the queue, and tells the core.
-    fn took(&self, sent: usize, io: &ShardIo) {
-        let mut queue = self.queue.borrow_mut();
-        let mut left = self.sent_of_first.get() + sent;
-        while let Some(first) = queue.front() {
-            let len = bytes_of(first).len();
-            if left < len {
-                break;
-            }
-            left -= len;
-            queue.pop_front();
-        }
-        self.sent_of_first.set(left);
-        let all_left = queue.is_empty();
-        if all_left && queue.capacity() > 64 {
-            queue.shrink_to(0);
-        }
-        drop(queue);
-        let now = io.clock.time();
-        self.unread_since.set((!all_left).then_some(now));
-        if all_left && let Some(handed_at) = self.handed_at.take() {
-            io.counters.socket.record(now.since(handed_at), 1);
-        }
-        io.counters.writes.up();
-        io.counters.sent_bytes.add(sent as u64);
-        let input = Input::Sent { connection: self.id, bytes: sent };
-        // Only requests that are held back wait for this, and they have paused the connection.
-        if all_left && !self.paused.get() {
-            io.inbox.push_quietly(input);
-        } else {
-            io.inbox.push(input);
-        }
-    }
-}
-
-fn bytes_of(part: &ResponseSlice) -> &[u8] {
-    match part {
-        ResponseSlice::Bytes(bytes) => bytes,
-        ResponseSlice::Buffer { buffer, start, end } => &buffer.bytes()[*start..*end],
     }
 }
 

@@ -1,7 +1,11 @@
 //! Reads the frames that nodes send to each other.
 
+use hutong_core::journal::buffer::Buffer;
+use hutong_core::shard::input::Input;
 use hutong_core::shard::peers::wire::Request;
+use hutong_core::shard::peers::wire::lone_entry::frame_before_entry;
 use hutong_protocol::duplex::{Frame, FrameKind, Frames, HEAD_BYTES};
+use hutong_protocol::kafka::frame::{LENGTH_BYTES, frame_at};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.
@@ -18,6 +22,30 @@ pub(super) fn frames(bytes: &[u8]) -> impl Iterator<Item = Frame<'_>> {
 pub(super) fn request<'a>(frame: &Frame<'a>) -> Option<Request<'a>> {
     let is_request = frame.kind == FrameKind::Request;
     is_request.then(|| Request::decode(frame.payload).expect("a node sends requests"))
+}
+
+/// Passes an input on. About every second entry of a leader comes in a buffer of its own, as the
+/// large ones do from a real driver.
+pub fn split_at_entries(input: Input, mut pass: impl FnMut(Input)) {
+    let Input::Frames { connection, frames } = input else { return pass(input) };
+    let mut passed = 0;
+    let mut at = 0;
+    while let Some(body) = frame_at(&frames, at) {
+        let whole = &frames[body.start - LENGTH_BYTES..body.end];
+        let has_odd_serial = whole.get(HEAD_BYTES - 1).is_some_and(|byte| byte % 2 == 1);
+        if has_odd_serial && let Some(frame) = frame_before_entry(whole) {
+            if passed < at {
+                pass(Input::Frames { connection, frames: frames.slice(passed..at) });
+            }
+            let entry = Buffer::copy_of(&whole[frame.len()..]);
+            pass(Input::EntryFrame { connection, frame, entry });
+            passed = body.end;
+        }
+        at = body.end;
+    }
+    if passed == 0 || passed < frames.len() {
+        pass(Input::Frames { connection, frames: frames.slice(passed..) });
+    }
 }
 
 /// Describes frames between two nodes, for people who read a trace.

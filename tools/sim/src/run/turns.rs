@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::base::{Event, SECOND, ShardAddress, ShardEvent};
+use crate::base::{Event, SECOND, ShardAddress, ShardEvent, peer_frames};
 use crate::checkers::{consensus, responses};
 use crate::clients::transactions::Transactor;
 use crate::kafka::{Reply, What};
@@ -45,7 +45,7 @@ impl Run {
             return Err(format!("liveness: {place:?} never comes to rest"));
         }
         while let Some(input) = running.inbox.pop_front() {
-            running.shard.handle(now, input);
+            peer_frames::split_at_entries(input, |input| running.shard.handle(now, input));
         }
         running.shard.advance(now);
         let mut outputs = Vec::new();

@@ -5,6 +5,7 @@
 //! depends on the request. Numbers are little-endian.
 //!
 //! - `fields`: the fields that many messages have
+//! - `lone_entry`: finds the entry in a Raft message that is still arriving
 //! - `snapshot`, `repair`, `settled`: the messages about snapshots, about journal entries and about
 //!   settled records
 //! - `schema`: the requests about the schema registry's topic
@@ -39,6 +40,7 @@ pub mod backup;
 pub(super) mod fields;
 pub mod gossip;
 pub mod loads;
+pub mod lone_entry;
 pub mod repair;
 mod schema;
 pub mod settled;
