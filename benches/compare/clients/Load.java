@@ -1,3 +1,5 @@
+import java.io.FileReader;
+import java.io.IOException;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -26,11 +28,12 @@ public final class Load {
     private final long rate, intervalNanos;
     private final long[][] acknowledged, received, replayed, bySecond;
     private final Properties settings = new Properties();
+    private final Properties login = new Properties();
     private final AtomicLong receivedInAll = new AtomicLong();
     private volatile long start;
     private volatile boolean ended;
 
-    private Load(String[] args) {
+    private Load(String[] args) throws IOException {
         brokers = args[0];
         topic = args[1];
         partitions = Integer.parseInt(args[2]);
@@ -48,9 +51,15 @@ public final class Load {
             var setting = args[at].split("=", 2);
             settings.put(setting[0], setting[1]);
         }
+        if (settings.containsKey("load.login")) {
+            try (var file = new FileReader(settings.getProperty("load.login"))) {
+                login.load(file);
+            }
+        }
+        settings.putAll(login);
     }
 
-    public static void main(String[] args) throws InterruptedException {
+    public static void main(String[] args) throws InterruptedException, IOException {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error.toString()));
         new Load(args).run();
     }
@@ -128,6 +137,7 @@ public final class Load {
     /** A thread that reads all partitions from their start, once this interval begins. */
     private Thread consumer(boolean isTail, int interval) {
         var own = new Properties();
+        own.putAll(login);
         own.put("bootstrap.servers", brokers);
         own.put("group.id", isTail ? topic : topic + "_backlog");
         own.put("auto.offset.reset", "earliest");

@@ -98,6 +98,12 @@ pub struct Args {
     #[arg(long, value_name = "N", requires = "quick")]
     pub rate: Option<NonZeroU32>,
 
+    /// With --quick: run Apache Iggy 0.10, too. DIR has iggy-server, iggy-bench and Iggy's default
+    /// config.toml
+    #[arg(long, value_name = "DIR", requires = "quick", conflicts_with = "rate")]
+    #[arg(value_parser = |folder: &str| std::path::absolute(folder))]
+    pub iggy: Option<PathBuf>,
+
     #[command(subcommand)]
     pub helper: Option<Helper>,
 }

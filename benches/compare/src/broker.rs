@@ -15,6 +15,7 @@ use crate::disk::{Disk, Kind, files};
 use crate::kafka::Node;
 use crate::load::{Load, Table};
 use crate::run::Workbench;
+use crate::secured::Secured;
 use crate::system::System;
 
 /// JVMs and a KRaft quorum need a while to start, and to delete thousands of partitions.
@@ -36,6 +37,7 @@ pub struct Setup {
     /// Options of `hutong serve`.
     pub serve: &'static str,
     pub has_bucket: bool,
+    pub is_secured: bool,
 }
 
 impl Setup {
@@ -45,8 +47,8 @@ impl Setup {
         let by_topic = system == System::KafkaFlush && load.table != Table::Transactions;
         let system = if by_topic { System::Kafka } else { system };
         let serve = if system.is_hutong() { load.serve } else { "" };
-        let Load { disk, nodes, has_one_cpu, has_bucket, .. } = *load;
-        Setup { system, disk, nodes, has_one_cpu, serve, has_bucket }
+        let Load { disk, nodes, has_one_cpu, has_bucket, is_secured, .. } = *load;
+        Setup { system, disk, nodes, has_one_cpu, serve, has_bucket, is_secured }
     }
 }
 
@@ -82,9 +84,12 @@ impl Broker {
         let other_disks = (1..disks).map(new_disk).collect::<anyhow::Result<_>>()?;
         let ports = free_ports(setup.nodes)?;
         let at: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let tls = setup.system.has_tls().then(|| Certificate::below(place.work.path()));
+        let has_tls = setup.system.has_tls() || setup.is_secured;
+        let tls = has_tls.then(|| Certificate::below(place.work.path()));
+        let secured = setup.is_secured.then(|| Secured::below(place.work.path()));
         let mut login = vec!["--bootstrap".to_owned(), at.join(",")];
         login.extend(tls.iter().flat_map(|tls| ["--ssl-ca".to_owned(), tls.ca()]));
+        login.extend(secured.iter().flat_map(Secured::admin_options));
         let bucket = setup.has_bucket.then(|| Scratch::new(place.work.path().join("bucket")));
         let nodes = Vec::new();
         let commands = Vec::new();
@@ -102,7 +107,10 @@ impl Broker {
             let folder = disk.path();
             let tls = tls.as_ref();
             let command = if setup.system.is_hutong() {
-                let mut command = hutong(place, setup.system, &at, index, tls);
+                let mut command = hutong(place, setup, &at, index, tls);
+                if let Some(secured) = &secured {
+                    secured.add_to_hutong(&mut command);
+                }
                 command.arg("--data-dir").arg(folder.join(format!("hutong-{index}")));
                 command.args(setup.serve.split_whitespace());
                 if let Some(bucket) = &broker.bucket {
@@ -117,12 +125,18 @@ impl Broker {
             } else {
                 let kafka = place.kafka.as_ref().context("Kafka wasn't installed")?;
                 let flushes_all = setup.system == System::KafkaFlush;
-                kafka.prepare(folder, &Node { index, ports: &ports, flushes_all, tls })?
+                kafka.prepare(
+                    folder,
+                    &Node { index, ports: &ports, flushes_all, tls, is_secured: setup.is_secured },
+                )?
             };
             broker.commands.push(pinned(&cpus, &command));
             broker.start_next(place)?;
         }
         broker.wait_until("get ready", |broker| broker.is_ready(place))?;
+        if let Some(secured) = secured {
+            secured.admit_client(&place.tools, &broker.login)?;
+        }
         broker.limit(false)?;
         Ok(broker)
     }
@@ -313,7 +327,7 @@ impl Broker {
 /// The command of a node of Hutong, without its directory.
 fn hutong(
     place: &Workbench,
-    system: System,
+    Setup { system, is_secured, .. }: Setup,
     at: &[String],
     index: usize,
     tls: Option<&Certificate>,
@@ -328,10 +342,12 @@ fn hutong(
         let peers: Vec<String> = (1..).zip(at).map(|(id, at)| format!("{id}@{at}")).collect();
         command.args(["--cluster-id", "compare", "--peers", &peers.join(",")]);
         command.args(["--node-id", &(index + 1).to_string()]);
-    } else if let Some(tls) = tls {
-        command.args(["--listeners", &format!("SSL://{}", at[index])]);
+    }
+    if let Some(tls) = tls {
+        let protocol = if is_secured { "SASL_SSL" } else { "SSL" };
+        command.args(["--listeners", &format!("{protocol}://{}", at[index])]);
         command.args(["--ssl-certificate", &tls.chain(), "--ssl-key", &tls.key()]);
-    } else {
+    } else if at.len() == 1 {
         command.args(["--listen", &at[index]]);
     }
     command

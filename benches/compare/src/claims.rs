@@ -140,6 +140,7 @@ pub const AIMS: &[Aim] = {
         of_cpu("defaults"),
         of_cpu("rented"),
         of_cpu("fan-out"),
+        of_cpu("three-secured"),
         of_kafka("the p50, to Kafka's", "defaults", P50, AtMost(1.0)),
         of_hutong("the most memory", "keeping-up", Memory, AtMost(512.0)),
         of_hutong("CPU time, to that with a cache of 48 MiB", "keeping-up", Cpu, AtMost(1.15))

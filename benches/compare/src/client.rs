@@ -14,6 +14,7 @@
 //! The Java client also counts `e2e` for each second, as `second`. And it takes these settings:
 //!
 //! - `load.keys`: each record gets one of so many keys
+//! - `load.login`: a file with the properties by which producers and consumers log in
 //! - `load.producers`: so many producers share the records
 //! - `load.ramp.ms`: the rate rises for so long, while the JVMs compile
 //! - `load.state.every`: one record of so many goes to the topic `TOPIC_state`
@@ -38,6 +39,7 @@ use crate::disk::put;
 use crate::kafka::Kafka;
 use crate::load::{Client, Load, Reader, Times};
 use crate::run::Workbench;
+use crate::secured::Secured;
 use crate::system::System;
 
 /// The time that a client may take to start, and to wait for its last answers.
@@ -220,6 +222,7 @@ pub fn start(
         command.args(["--json", "--hlog"]).arg(work.join(LOG));
     } else {
         command.args([&broker.at, topic]).args(words.split_whitespace());
+        command.args(broker.setup.is_secured.then(|| Secured::below(work).client_setting()));
     }
     let mut command = pinned(&place.args.load_cpu.to_string(), &command);
     let client = Process::start(name, &mut command, &work.join("load.log"))?;

@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 
 use crate::certificate::Certificate;
 use crate::child::output_of;
+use crate::secured::{ADMIN, PASSWORD, jaas_config};
 
 /// Which Kafka, by the names of artifacts.
 const POM: &str = include_str!("../pom.xml");
@@ -56,8 +57,12 @@ impl Kafka {
         fs::write(&properties, node.properties(&data))
             .with_context(|| format!("can't write {}", properties.display()))?;
         let format = ["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"];
-        output_of(Command::new("java").arg("-cp").arg(self.jars()).args(format).arg(&properties))
-            .context("can't format Kafka's directory")?;
+        let mut tool = Command::new("java");
+        tool.arg("-cp").arg(self.jars()).args(format).arg(&properties);
+        if node.is_secured {
+            tool.arg(format!("--add-scram=SCRAM-SHA-256=[name={ADMIN},password={PASSWORD}]"));
+        }
+        output_of(&mut tool).context("can't format Kafka's directory")?;
         let mut command = Command::new("java");
         command.args(JVM_OPTIONS).arg("-cp").arg(self.jars()).arg("kafka.Kafka").arg(&properties);
         Ok(command)
@@ -108,13 +113,19 @@ pub struct Node<'a> {
     /// Whether all logs are flushed, Kafka's own as well. Else a topic can ask for it.
     pub flushes_all: bool,
     pub tls: Option<&'a Certificate>,
+    /// Whether clients and other nodes log in, and ACLs are checked. That needs `tls`.
+    pub is_secured: bool,
 }
 
 impl Node<'_> {
     /// All other settings are Kafka's defaults.
     fn properties(&self, data: &Path) -> String {
-        let Node { index, ports, flushes_all, tls } = *self;
-        let protocol = if tls.is_some() { "SSL" } else { "PLAINTEXT" };
+        let Node { index, ports, flushes_all, tls, is_secured } = *self;
+        let protocol = match (tls, is_secured) {
+            (_, true) => "SASL_SSL",
+            (Some(_), false) => "SSL",
+            (None, false) => "PLAINTEXT",
+        };
         let voter = |(id, port): (usize, &u16)| format!("{id}@127.0.0.1:{}", port + 1);
         let voters = ports.iter().enumerate().map(voter).collect::<Vec<_>>().join(",");
         let port = ports[index];
@@ -149,8 +160,8 @@ impl Node<'_> {
         if let Some(certificate) = tls {
             // The cipher is the one that Hutong prefers, so that both have the same work.
             text.push_str(&format!(
-                "listener.security.protocol.map=SSL:SSL,CONTROLLER:PLAINTEXT\n\
-                 inter.broker.listener.name=SSL\n\
+                "listener.security.protocol.map={protocol}:{protocol},CONTROLLER:PLAINTEXT\n\
+                 inter.broker.listener.name={protocol}\n\
                  ssl.cipher.suites=TLS_AES_128_GCM_SHA256\n\
                  ssl.keystore.type=PEM\n\
                  ssl.keystore.location={}\n\
@@ -158,6 +169,17 @@ impl Node<'_> {
                  ssl.truststore.location={}\n",
                 certificate.key_and_chain(),
                 certificate.ca()
+            ));
+        }
+        if is_secured {
+            // The controllers only carry metadata. They stay in plain text, and so are anonymous.
+            text.push_str(&format!(
+                "sasl.enabled.mechanisms=SCRAM-SHA-256\n\
+                 sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256\n\
+                 listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config={}\n\
+                 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                 super.users=User:{ADMIN};User:ANONYMOUS\n",
+                jaas_config(ADMIN)
             ));
         }
         text
@@ -188,7 +210,8 @@ mod tests {
 
     #[test]
     fn only_one_of_the_two_flushes_each_record() {
-        let node = |flushes_all| Node { index: 0, ports: &[1], flushes_all, tls: None };
+        let node =
+            |flushes_all| Node { index: 0, ports: &[1], flushes_all, tls: None, is_secured: false };
         let [as_it_comes, flushed] = [false, true].map(|it| node(it).properties(Path::new("/d")));
         assert!(!as_it_comes.contains("flush"));
         assert_eq!(flushed, format!("{as_it_comes}log.flush.interval.messages=1\n"));

@@ -35,6 +35,7 @@ mod plot;
 mod quick;
 mod results;
 mod run;
+mod secured;
 mod system;
 mod tools;
 mod volume;

@@ -84,6 +84,8 @@ pub struct Load {
     pub deadline: Option<u64>,
     /// Whether Hutong's records move to a bucket, which is a folder on the machine's own disk.
     pub has_bucket: bool,
+    /// Whether the cluster has TLS, logins and ACLs. Only the Java client can log in.
+    pub is_secured: bool,
     pub partitions: u32,
     pub record_bytes: u32,
     /// Records in a request of `hutong-load`, or in a transaction.
@@ -127,6 +129,7 @@ const JAVA: Load = Load {
     serve: "",
     deadline: None,
     has_bucket: false,
+    is_secured: false,
     partitions: 24,
     record_bytes: 1024,
     records: 1,
@@ -544,6 +547,14 @@ pub const ALL: &[Load] = &[
         name: "three-acks-1",
         title: "the same with `acks=1`",
         options: "acks=1",
+        systems: TWO,
+        ..THREE_NODES
+    },
+    Load {
+        name: "three-secured",
+        title: "as `three`, with TLS, logins, ACLs and lz4",
+        options: "compression.type=lz4",
+        is_secured: true,
         systems: TWO,
         ..THREE_NODES
     },

@@ -12,6 +12,7 @@ use crate::load::{Client, Course, Load, Times};
 use crate::measure::measure;
 use crate::nats::{self, Nats};
 use crate::results::{Results, Row, Run};
+use crate::secured::Secured;
 use crate::system::System;
 use crate::tools::Tools;
 use crate::{client, disk, host, page};
@@ -79,7 +80,7 @@ fn order(args: &Args) -> Vec<(&'static Load, System)> {
     let mut rows: Vec<_> = rows.filter(|(load, system)| load.is_for(*system)).collect();
     rows.sort_by_key(|(load, system)| {
         let stage = args.loads().position(|it| (it.disk, it.nodes) == (load.disk, load.nodes));
-        (stage, Setup::of(load, *system).system)
+        (stage, Setup::of(load, *system).system, load.is_secured)
     });
     rows
 }
@@ -98,8 +99,12 @@ impl<'a> Workbench<'a> {
         let work = args.work_dir.clone().unwrap_or_else(|| tools.folder().join("compare"));
         let work = std::path::absolute(work)?.join(format!("run-{}", std::process::id()));
         let work = Scratch::new(work)?;
-        if has(System::has_tls) {
+        let is_secured = rows.iter().any(|(load, _)| load.is_secured);
+        if has(System::has_tls) || is_secured {
             Certificate::below(work.path()).create(&tools)?;
+        }
+        if is_secured {
+            Secured::below(work.path()).create(&tools)?;
         }
         if let Some(kafka) = &kafka {
             client::build_java(work.path(), kafka)?;
@@ -175,7 +180,7 @@ mod tests {
         let rows = order(&Args::parse_from([""]));
         let mut setups: Vec<Setup> = rows.iter().map(|(load, it)| Setup::of(load, *it)).collect();
         setups.dedup();
-        assert_eq!(setups.iter().filter(|setup| setup.system.is_kafka()).count(), 5);
+        assert_eq!(setups.iter().filter(|setup| setup.system.is_kafka()).count(), 6);
         let of_nats = rows.iter().filter(|(_, system)| system.is_nats());
         assert!(of_nats.into_iter().all(|(load, _)| load.client == Client::Own("produce")));
     }

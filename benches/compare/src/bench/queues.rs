@@ -161,7 +161,7 @@ fn deliveries(node: &Node, options: &str, seconds: f64) -> Result<[(&'static str
 /// One node on CPU 0, which flushes all its logs.
 fn start_kafka(folder: &Path) -> Result<Node> {
     let ports = &free_ports(1)?;
-    let node = kafka::Node { index: 0, ports, flushes_all: true, tls: None };
+    let node = kafka::Node { index: 0, ports, flushes_all: true, tls: None, is_secured: false };
     let command = Kafka::install(folder)?.prepare(&std::env::current_dir()?, &node)?;
     let process = Process::start("Kafka", &mut pinned("0", &command), Path::new("kafka.log"))?;
     let to = format!("--bootstrap 127.0.0.1:{}", ports[0]);

@@ -5,10 +5,12 @@
 //!
 //! - `floor`: the bare loop
 //! - `nodes`: Hutong's nodes and their load
+//! - `iggy`: Apache Iggy, if the user brings its programs
 //! - `counts`: counts what Hutong's nodes do for each entry and each request
 
 mod counts;
 pub mod floor;
+mod iggy;
 mod nodes;
 
 use std::path::Path;
@@ -24,6 +26,8 @@ use nodes::Nodes;
 /// The default length of a round. It is short, since a run has three rounds for each of six loads.
 const SECONDS_DEFAULT: f64 = 3.0;
 const RECORD_BYTES: usize = 1000;
+/// Iggy gets this part of the requests that Hutong has taken, so that its round isn't much longer.
+const IGGY_SHARE: f64 = 0.33;
 
 /// The producers of a load. Each has its own connection.
 #[derive(Clone, Copy)]
@@ -55,6 +59,21 @@ struct Figures {
     p999_ms: f64,
 }
 
+/// The data of one round. It goes when this is dropped.
+struct DataFolder;
+
+impl DataFolder {
+    const NAME: &str = "data";
+}
+
+impl Drop for DataFolder {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(DataFolder::NAME);
+        // The disk would otherwise discard the freed blocks during the next round.
+        nix::unistd::sync();
+    }
+}
+
 impl Round<'_> {
     fn seconds(&self) -> f64 {
         self.args.seconds.unwrap_or(SECONDS_DEFAULT)
@@ -74,7 +93,12 @@ impl Round<'_> {
 pub fn run(args: &Args, this_program: &Path) -> Result<()> {
     link(this_program, "hutong-compare")?;
     let counter = args.rate.is_none().then(Counter::build).transpose()?;
-    let table = |title: &str| Table::new(&format!("{title}|floor|Hutong|Hutong to floor"));
+    args.iggy.as_deref().map(iggy::link_programs).transpose()?;
+    let columns = match args.iggy {
+        Some(_) => "floor|Hutong|Iggy|Hutong to floor|Hutong to Iggy",
+        None => "floor|Hutong|Hutong to floor",
+    };
+    let table = |title: &str| Table::new(&format!("{title}|{columns}"));
     let mut costs = table("CPU seconds for a GB");
     let mut rates = table("MB/s");
     let mut tails = table("p99.9 in ms");
@@ -86,11 +110,15 @@ pub fn run(args: &Args, this_program: &Path) -> Result<()> {
             let title = round.title();
             eprintln!("{title}");
             for _ in 0..args.rounds {
-                let both = [floor::measure(round)?, Nodes::start(round, "")?.measure()?];
+                let mut all = vec![floor::measure(round)?, Nodes::start(round, "")?.measure()?];
+                if args.iggy.is_some() {
+                    all.push(iggy::measure(round, IGGY_SHARE * all[1].requests)?);
+                }
+                let row = |figure: &dyn Fn(&Figures) -> f64| Vec::from_iter(all.iter().map(figure));
                 let bytes = |of: &Figures| of.requests * round.request_bytes() as f64;
-                costs.row(&title, &both.each_ref().map(|of| of.cpu_seconds / bytes(of) * 1e9));
-                rates.row(&title, &both.each_ref().map(|of| bytes(of) / of.seconds / 1e6));
-                tails.row(&title, &both.each_ref().map(|of| of.p999_ms));
+                costs.row(&title, &row(&|of| of.cpu_seconds / bytes(of) * 1e9));
+                rates.row(&title, &row(&|of| bytes(of) / of.seconds / 1e6));
+                tails.row(&title, &row(&|of| of.p999_ms));
             }
             if let Some(counter) = &counter {
                 counter.count(round, &mut counts)?;

@@ -1,21 +1,16 @@
 //! Hutong's nodes for one round, with default options and one shard each.
 
-use std::fs;
-
 use anyhow::{Context, Result, ensure};
 
-use super::{Figures, RECORD_BYTES, Round};
+use super::{DataFolder, Figures, RECORD_BYTES, Round};
 use crate::bench::rig::{Node, RATE, SERVE, lasting};
 use crate::broker::free_ports;
-
-const FOLDER: &str = "data";
-/// The part of `--rate` that Hutong must take.
-const RATE_HELD: f64 = 0.9;
 
 /// The nodes end, and their data goes, when this is dropped.
 pub(super) struct Nodes<'a> {
     round: Round<'a>,
     pub all: Vec<Node>,
+    _data: DataFolder,
 }
 
 impl<'a> Nodes<'a> {
@@ -31,13 +26,14 @@ impl<'a> Nodes<'a> {
             };
             Node::spawn(&format!(
                 "taskset -c {} env {variables} {SERVE} --shards 1 --no-pin --metrics 127.0.0.1:0 \
-                 --data-dir {FOLDER}/{id} {place}",
-                round.args.broker_cpu
+                 --data-dir {}/{id} {place}",
+                round.args.broker_cpu,
+                DataFolder::NAME
             ))
         });
         let spawned = spawned.collect::<Result<Vec<_>>>()?;
         let all = spawned.into_iter().map(Node::ready).collect::<Result<_>>()?;
-        let nodes = Nodes { round, all };
+        let nodes = Nodes { round, all, _data: DataFolder };
         let first = &nodes.all[0];
         let create = format!("create load --partitions {} --if-not-exists", round.shape.partitions);
         first.until("make a topic", || Ok(first.topic(&create).is_ok()))?;
@@ -75,7 +71,7 @@ impl<'a> Nodes<'a> {
         let rate = report.get(RATE)?;
         // The latencies would leave out the requests that were never sent.
         ensure!(
-            args.rate.is_none_or(|wanted| rate >= RATE_HELD * f64::from(wanted.get())),
+            report.0["failures"].as_array().is_some_and(Vec::is_empty),
             "Hutong has only taken {rate:.0} requests a second: give a lower --rate"
         );
         Ok(Figures {
@@ -84,14 +80,5 @@ impl<'a> Nodes<'a> {
             cpu_seconds: cpu_seconds() - before,
             p999_ms: report.get("latency/produce/p99.9_ns")? / 1e6,
         })
-    }
-}
-
-impl Drop for Nodes<'_> {
-    fn drop(&mut self) {
-        self.all.clear();
-        let _ = fs::remove_dir_all(FOLDER);
-        // The disk would otherwise discard the freed blocks during the next round.
-        nix::unistd::sync();
     }
 }
