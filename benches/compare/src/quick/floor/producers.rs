@@ -3,9 +3,11 @@
 use std::collections::VecDeque;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sched::{CpuSet, sched_setaffinity};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 use nix::unistd::Pid;
@@ -53,7 +55,13 @@ fn send_requests(round: Round<'_>, connections: &[TcpStream]) -> Result<Vec<Dura
             send(sent as usize % connections.len(), due, &mut unanswered)?;
             sent += 1;
         }
-        // With a rate the loop spins, since epoll's timeout is too coarse.
+        if let Some(gap) = gap {
+            // epoll's timeout is too coarse. Spinning would hold up the kernel's worker that ends
+            // the writes, if this CPU takes the disk's interrupts (`kernel-notes/008-*`).
+            let next = (began + gap * sent).saturating_duration_since(Instant::now());
+            let answers = PollFd::new(epoll.0.as_fd(), PollFlags::POLLIN);
+            ppoll(&mut [answers], Some(if until < end { next } else { gap }.into()), None)?;
+        }
         let ready = epoll.wait(&mut events, if gap.is_some() { 0 } else { 100_u8 })?;
         for event in &events[..ready] {
             let producer = event.data() as usize;
