@@ -213,11 +213,10 @@ impl Connection {
     }
 
     /// Where nodes need no certificate, the first frames show whether this is a node or a client. A
-    /// client may stay only if the client limit allows it.
-    pub(super) fn speaks_first(&self, io: &ShardIo, frames: &[u8]) -> Result<(), Ended> {
-        if wire::is_hello(&frames[LENGTH_BYTES..])
-            && io.tls.borrow().node.takes_plain_nodes(self.listener)
-        {
+    /// client may stay only if the client limit allows it. Returns whether a node has said hello.
+    pub(super) fn speaks_first(&self, io: &ShardIo, frames: &[u8]) -> Result<bool, Ended> {
+        let is_hello = wire::is_hello(&frames[LENGTH_BYTES..]);
+        if is_hello && io.tls.borrow().node.takes_plain_nodes(self.listener) {
             self.count_as_node(io);
         } else if self.on_trial.take().is_some() {
             let descriptor = self.transport.borrow().stream.socket().as_raw_fd();
@@ -226,7 +225,7 @@ impl Connection {
                 return Err(Ended);
             }
         }
-        Ok(())
+        Ok(is_hello && self.to_node.get())
     }
 
     fn count_as_node(&self, io: &ShardIo) {

@@ -27,8 +27,6 @@ use crate::os::executor::spawn_local;
 use hutong_core::journal::buffer::Buffer;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::ResponseSlice;
-use hutong_core::shard::peers::wire;
-use hutong_protocol::kafka::frame::LENGTH_BYTES;
 use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, ListenerId};
 use hutong_protocol::model::time::Time;
 use hutong_tls::mistakes::is_mistake;
@@ -288,9 +286,7 @@ impl Connection {
             if let Some(frames) = cut.frames {
                 if !has_spoken {
                     has_spoken = true;
-                    self.speaks_first(io, &frames)?;
-                    partial.is_of_node =
-                        self.to_node.get() && wire::is_hello(&frames[LENGTH_BYTES..]);
+                    partial.is_of_node = self.speaks_first(io, &frames)?;
                 }
                 io.inbox.push(Input::Frames { connection: self.id, frames });
                 turn = Some(io.inbox.turn_done());
