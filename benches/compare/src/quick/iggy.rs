@@ -6,7 +6,7 @@ use std::fs;
 use std::net::TcpStream;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use toml::{Table, Value, toml};
 
 use super::{DataFolder, Figures, RECORD_BYTES, Round};
@@ -47,6 +47,10 @@ pub(super) fn measure(round: Round<'_>, requests: f64) -> Result<Figures> {
     let (setup_seconds, _) = produce(1)?;
     let requests_each = (requests / round.shape.producers as f64).ceil() as usize;
     let (cpu_seconds, said) = produce(requests_each + 1)?;
+    ensure!(
+        cpu_seconds > setup_seconds,
+        "Iggy's round was too short to measure: give more --seconds"
+    );
     let requests = (requests_each * round.shape.producers) as f64;
     let rate = number_behind(&said, " MB/s, ")? / round.shape.batch_records as f64;
     Ok(Figures {
