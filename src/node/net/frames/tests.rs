@@ -51,7 +51,7 @@ fn message(entries: &[usize], byte: u8) -> Vec<u8> {
     frame
 }
 
-/// What has come out of a connection's bytes.
+/// The frames that were cut from a connection's bytes.
 struct Fed {
     /// All frames, with the parts of each entry's frame joined again.
     bytes: Vec<u8>,

@@ -30,7 +30,7 @@ const REQUESTS_AHEAD_MAX: usize = 64;
 /// The partitions or offsets that a request writes to, by Raft group.
 type PartsByGroup = BTreeMap<RaftGroupId, Vec<Part>>;
 
-/// What a request wants to write in a transaction.
+/// A request's transaction, and the partitions or offsets that the request writes to.
 struct WantedParts<'a> {
     id: Cow<'a, str>,
     producer: Producer,
@@ -92,8 +92,8 @@ impl Transacting<'_> {
         }
     }
 
-    /// What a Produce request needs of its transaction, if it has transactional records that its
-    /// sender may write.
+    /// The transaction and the partitions of a Produce request, if it has transactional records
+    /// that its sender may write.
     fn wanted_by_records<'a>(
         &self,
         request_context: RequestContext,
