@@ -110,8 +110,8 @@ const fn of_start(what: &'static str, figure: Figure, first: Figure, bound: Boun
     Aim { base: Some((System::Hutong, first)), ..of_hutong(what, "lasting", figure, bound) }
 }
 
-const fn of_cpu(load: &'static str) -> Aim {
-    of_kafka("CPU time, to Kafka's", load, Figure::Cpu, Bound::AtMost(0.33))
+const fn of_cpu(load: &'static str, most: f64) -> Aim {
+    of_kafka("CPU time, to Kafka's", load, Figure::Cpu, Bound::AtMost(most))
 }
 
 const fn of_writes(load: &'static str, most: f64) -> Aim {
@@ -135,12 +135,12 @@ pub const AIMS: &[Aim] = {
         of_writes("full", 1.15),
         of_hutong("bytes read for a byte of records", "full", Read, AtMost(0.05)),
         of_kafka("the p99, to Kafka's", "steady", P99, AtMost(2.0)),
-        of_cpu("full"),
-        of_cpu("steady"),
-        of_cpu("defaults"),
-        of_cpu("rented"),
-        of_cpu("fan-out"),
-        of_cpu("three-secured"),
+        of_cpu("full", 0.25),
+        of_cpu("steady", 0.25),
+        of_cpu("defaults", 0.25),
+        of_cpu("rented", 0.33),
+        of_cpu("fan-out", 0.25),
+        of_cpu("three-secured", 0.33),
         of_kafka("the p50, to Kafka's", "defaults", P50, AtMost(1.0)),
         of_hutong("the most memory", "keeping-up", Memory, AtMost(512.0)),
         of_hutong("CPU time, to that with a cache of 48 MiB", "keeping-up", Cpu, AtMost(1.15))

@@ -40,7 +40,19 @@ pub fn examine(
     let gib = kib.unwrap_or_default() / f64::from(1 << 20);
     let kernel = output_of(Command::new("uname").arg("-srm"))?;
     all.retain(|name, _| MEASURED.iter().any(|begin| name.starts_with(begin)));
-    Ok((format!("{cpu}; {gib:.0} GiB; {file_system} on {disk}; {kernel}"), all))
+    let model = cpu_model(&fs::read_to_string("/proc/cpuinfo").unwrap_or_default());
+    Ok((format!("{cpu}{model}; {gib:.0} GiB; {file_system} on {disk}; {kernel}"), all))
+}
+
+/// The CPU's family and model, each after a comma. A hypervisor may give CPUs of very different
+/// speeds the same name, and their results must not add up.
+fn cpu_model(cpuinfo: &str) -> String {
+    let fields = || cpuinfo.lines().filter_map(|line| line.split_once(':'));
+    let field = |name: &str| {
+        let (_, value) = fields().find(|(key, _)| key.trim() == name)?;
+        Some(format!(", {} {}", name.trim_start_matches("cpu "), value.trim()))
+    };
+    ["cpu family", "model"].into_iter().filter_map(field).collect()
 }
 
 /// Bytes that went over the loopback, with the headers of their packets.
@@ -66,6 +78,13 @@ fn busy(stat: &str) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn cpus_of_one_name_differ_by_their_family_and_model() {
+        let cpuinfo = "cpu family\t: 23\nmodel name\t: AMD EPYC\nmodel\t\t: 1\n\ncpu family\t: 23";
+        assert_eq!(cpu_model(cpuinfo), ", family 23, model 1");
+        assert_eq!(cpu_model("CPU part\t: 0xd0c"), "");
+    }
 
     #[test]
     fn idle_time_is_not_busy() {
