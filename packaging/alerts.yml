@@ -118,6 +118,24 @@ groups:
           summary: "The share group {{ $labels.share_group }} keeps records of {{ $labels.topic }} beyond their retention."
           runbook: docs/operate/alerts.md#hutongqueueholdsrecords
 
+      - alert: HutongLettersPileUp
+        expr: |
+          sum by (job, namespace, share_group) (increase(hutong_queue_records_total{fate="dead"}[60m])) > 1000
+          or hutong_topic_bytes{topic=~"dlq[.].*"} > ignoring (topic) group_left 0.05 * hutong_data_dir_size_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Dead letters of {{ or $labels.share_group $labels.topic }} pile up."
+          runbook: docs/operate/alerts.md#hutongletterspileup
+
+      - alert: HutongLimitNear
+        expr: max by (job, namespace, limit) (hutong_limit_used_ratio) >= 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The limit {{ $labels.limit }} is {{ $value | humanizePercentage }} full: run 'hutong cluster status'."
+          runbook: docs/operate/alerts.md#hutonglimitnear
+
       - alert: HutongMirrorStale
         expr: |
           max without (topic) (hutong_mirror_lag_seconds) > 60

@@ -262,6 +262,7 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,
         connections_max_idle: None,
+        connections_max: usize::MAX,
         seed: 1 + 1000 * u64::from(node),
         release: Release::this(),
         formed_level: FeatureLevel::NEWEST,

@@ -26,7 +26,8 @@ pub fn serve(config: &Config, node: Started) {
     let for_registry = entrance();
     let rest = node.rest.and_then(|listener| records::server(config, listener, for_rest));
     let registry = node.registry.and_then(|port| registry::server(config, port, for_registry));
-    if let Err(error) = start_on_demand([page, rest, registry].into_iter().flatten().collect()) {
+    let servers = [page, rest, registry].into_iter().flatten().collect();
+    if let Err(error) = start_on_demand(servers, node.stop) {
         tracing::warn!("no thread starts for the ports with HTTP: {error}");
     }
 }

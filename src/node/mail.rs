@@ -20,6 +20,7 @@ use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::Catalog;
 use hutong_core::shard::boundary::bucket::BucketEvent;
 use hutong_core::shard::boundary::ends::EndsPart;
+use hutong_core::shard::boundary::limit_use::LimitUse;
 use hutong_core::shard::boundary::schemas::RecordChecks;
 use hutong_core::shard::input::{DiskSpace, IoFailure};
 use hutong_core::shard::message::ShardMessage;
@@ -85,6 +86,8 @@ pub enum ShardMail {
     Schemas(Box<SchemaMail>),
     /// The shard gets more or less memory for its journal cache.
     Cache(Box<Grant>),
+    /// For shard 0: how near the schema registry is to its limits.
+    LimitUses(Vec<LimitUse>),
     /// Pages of this shard, which another thread has faulted in.
     Touched(FreshPages),
     /// Answer a question between two turns.
@@ -143,10 +146,18 @@ pub struct WriteRules {
     pub queue_headers: Option<(i64, bool)>,
     /// `None` if the topic checks no schemas.
     pub schemas: Option<RecordChecks>,
+    /// By how many milliseconds this node's clock is ahead, if it is far from those of most nodes.
+    clock_ahead_ms: i64,
 }
 
 impl WriteRules {
-    pub(crate) fn of(catalog: &Catalog, topic: &str) -> Option<WriteRules> {
+    /// The time by which the leaders judge timestamps, in milliseconds since 1970.
+    pub fn now_ms(&self) -> i64 {
+        let own = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        own.as_millis() as i64 - self.clock_ahead_ms
+    }
+
+    pub(crate) fn of(catalog: &Catalog, topic: &str, clock_ahead_ms: i64) -> Option<WriteRules> {
         let config = &catalog.topic(topic.as_bytes())?.config;
         let limits_ms = (config.timestamp_before_max_ms, config.timestamp_after_max_ms);
         let for_queues = (config.delay_max_ms, config.priorities > 1);
@@ -157,6 +168,7 @@ impl WriteRules {
             queue_headers: config.has_queue_headers.then_some(for_queues),
             schemas: Some(config.schemas.checks(topic))
                 .filter(|all| *all != RecordChecks::default()),
+            clock_ahead_ms,
         })
     }
 }

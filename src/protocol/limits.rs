@@ -438,6 +438,7 @@ pub const QUEUE_PLACES_MAX: usize = 250_000;
 /// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueBounds {
+    pub queues: usize,
     pub unfinished: u64,
     pub delayed_ranges: usize,
     pub delayed_range_bytes: usize,
@@ -637,7 +638,10 @@ pub struct MemorySizes {
     pub consumer_groups: usize,
     pub staged_offsets: usize,
     pub aborted_transactions: usize,
-    // For the thread that settles.
+    // For the node.
+    /// The budget for all that clients store beside their records, such as offsets and schemas.
+    pub state: usize,
+    /// The memory of the thread that settles.
     pub settle: usize,
     /// Whether disk buffers lie in huge pages, where they are faster but can take twice their size.
     pub has_huge_pages: bool,
@@ -659,6 +663,7 @@ impl MemorySizes {
         settled_gather: SETTLED_GATHER_BYTES,
         peer_unsent: PEER_UNSENT_BYTES_MAX,
         queues: QueueBounds {
+            queues: QUEUES_MAX,
             unfinished: QUEUE_UNFINISHED_MAX,
             delayed_ranges: QUEUE_DELAYED_RANGES_MAX,
             delayed_range_bytes: QUEUE_DELAYED_RANGE_BYTES,
@@ -671,6 +676,7 @@ impl MemorySizes {
         consumer_groups: CONSUMER_GROUPS_BYTES_MAX,
         staged_offsets: STAGED_OFFSETS_BYTES_MAX,
         aborted_transactions: ABORTED_TRANSACTIONS_MAX,
+        state: usize::MAX,
         settle: SETTLE_BYTES_MAX,
         has_huge_pages: true,
     };

@@ -8,6 +8,7 @@ mod admin;
 mod api_versions;
 mod as_kafka;
 mod bucket;
+mod budgets;
 mod cluster;
 mod consumer_groups;
 mod consumer_protocol;

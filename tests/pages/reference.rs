@@ -21,6 +21,7 @@ use hutong_http::records::limits::*;
 use hutong_http::registry::limits::*;
 use hutong_http::shared::limits::*;
 use hutong_http::ui::limits::*;
+use hutong_node::config::port_memory::*;
 use hutong_node::metrics::METRICS_CLIENTS_MAX;
 use hutong_node::metrics::families::FAMILIES;
 use hutong_protocol::kafka::api::APIS;

@@ -7,7 +7,7 @@ use std::io::Write;
 use crate::broker::{Broker, Scratch, free_ports, serve};
 use crate::disk::{paths_below, segments};
 use crate::full_disk::{SmallDisk, check, fill, produce_again};
-use crate::program::{Ran, hutong, system};
+use crate::program::{Ran, hutong, shell, system};
 use crate::waiting::{PATIENCE, wait_until};
 
 /// A node is stopped, `copy` gets its directory and a free name, and then another program fills the
@@ -70,6 +70,24 @@ fn a_directory_on_btrfs_survives_a_full_disk_and_the_start_warns() {
         system("sync", &["--file-system", data]).unwrap();
     });
     assert!(said.is_none_or(|said| said.contains("is on btrfs: a full disk can end the node")));
+}
+
+#[test]
+fn the_start_and_the_doctor_name_sectors_that_are_too_large() {
+    let script = r#"
+        truncate --size 1500M image && mkdir disk
+        device=$(losetup --find --show --sector-size 16384 image) || exit 77
+        trap 'umount --lazy disk; losetup --detach "$device"' EXIT
+        mkfs.xfs -q -K -b size=16384 -s size=16384 "$device" && mount "$device" disk || exit 77
+        hutong serve --data-dir disk/data --listen 127.0.0.1:0 --shards 1 --no-page 2>&1 || true
+        hutong doctor disk/data || true"#;
+    let ran = Ran::of(&mut shell(script, &Scratch::new()));
+    // Linux only has such devices from 6.15 on, so no run of the tests can demand them.
+    if ran.code == 77 {
+        return eprintln!("not tried, for lack of a device with large sectors: {}", ran.err);
+    }
+    let said = Vec::from_iter(ran.ok().split_whitespace().map(String::from)).join(" ");
+    assert_eq!(said.matches("on a disk whose blocks are not larger").count(), 2, "{said}");
 }
 
 #[test]

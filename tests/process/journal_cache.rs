@@ -1,12 +1,16 @@
 //! Tests that the journal cache grows for a consumer that is behind, and gives its memory back.
 
+use std::os::unix::process::CommandExt;
+use std::process::Stdio;
 use std::time::Duration;
 
 use nix::libc;
+use nix::sys::resource::{Resource, setrlimit};
 
-use crate::broker::Broker;
+use crate::broker::{Broker, Scratch, free_ports, serve};
 use crate::cgroup::Cgroup;
-use crate::raw::{FETCH, fetch, frame_of, one_record};
+use crate::program::{Process, ask};
+use crate::raw::{FETCH, RawClient, fetch, frame_of, one_record};
 use crate::scrape::{METRICS, Scrape};
 use crate::waiting::{LONG_PATIENCE, PATIENCE, wait_for, wait_until};
 use hutong_testkit::or_skip;
@@ -107,6 +111,23 @@ fn the_cache_gives_way_when_the_address_space_runs_short() {
     client.append("t", end..end + 200, VALUE_BYTES);
     assert!(cache_bytes(&node) < 160 * MIB);
     assert_eq!(node.ended(), None);
+}
+
+/// The default cache has threads of its own, and each could map a heap of 64 MiB.
+#[test]
+fn a_node_with_the_default_cache_works_in_a_small_address_space() {
+    let dir = Scratch::new();
+    let port = free_ports(1);
+    let mut command = serve(&dir.path.join("data"), port, 1);
+    command.args(["--no-pin", "--segment-bytes", "32MiB"]).stderr(Stdio::null());
+    let bytes = std::fs::metadata(command.get_program()).unwrap().len() + 400 * MIB;
+    // SAFETY: `setrlimit` may be called between `fork` and `exec`.
+    unsafe { command.pre_exec(move || Ok(setrlimit(Resource::RLIMIT_AS, bytes, bytes)?)) };
+    let node = Process(command.spawn().unwrap());
+    let address = format!("127.0.0.1:{port}");
+    wait_until("it serves", PATIENCE, || ask(&address, "topic create t -p 1").is_ok());
+    RawClient::connect(&address).append("t", 0..200, 500_000);
+    drop(node);
 }
 
 #[test]

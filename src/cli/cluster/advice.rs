@@ -1,6 +1,6 @@
 //! The advice in `hutong cluster status` on how a healthy cluster could do better. It is about
-//! racks, the numbers of brokers and journals, topics that can't use all shards, and queues that
-//! hold records back.
+//! limits that are near, racks, the numbers of brokers and journals, topics that can't use all
+//! shards, and queues that hold records back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +56,9 @@ impl Cluster<'_> {
     /// know.
     pub(super) fn advice(&self, found: &ClusterState) -> Vec<String> {
         let brokers: usize = found.nodes.iter().filter_map(|node| node.shards).sum();
-        let mut all = Vec::new();
+        let near_limits = found.nodes.iter().flat_map(|node| &node.health.near_limits);
+        let near_limits = BTreeSet::from_iter(near_limits.map(|warning| printable(warning)));
+        let mut all = Vec::from_iter(near_limits);
         if brokers > BROKERS_MANY {
             all.push(format!(
                 "clients see {brokers} brokers, and librdkafka takes a thread and two open files \

@@ -18,6 +18,7 @@ use super::kernel::{KernelVersion, kernel_version};
 use super::report::{Check, Level};
 use super::scratch::ScratchFile;
 use crate::output::human_bytes;
+use hutong_node::disk::sync_probe::BLOCKS_ADVICE;
 use hutong_node::os::file_system::{Mount, NO_FALLOCATE, can_reserve, mount_of, weakness};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, JOURNAL_DISK_BYTES_MIN};
 
@@ -159,11 +160,7 @@ fn direct(directory: &Path) -> Check {
                           the data on ext4 or XFS, in a container as a volume";
             Check::warn(name, "this file system has none", advice)
         }
-        Err(error) => {
-            let advice = "Hutong writes past the page cache in units of 4096 bytes: use ext4 or \
-                          XFS on a disk whose blocks are not larger";
-            Check::bad(name, format!("does not work: {error}"), advice)
-        }
+        Err(error) => Check::bad(name, format!("does not work: {error}"), BLOCKS_ADVICE),
     };
     check.with(data)
 }

@@ -73,7 +73,10 @@ pub fn one_of(words: &[&str], text: &str) -> Result<String, String> {
 
 /// Lists the groups in the order of their ids.
 pub fn run(cluster: &mut Cluster, args: &GroupListArgs) -> anyhow::Result<()> {
-    let listed = groups_of_all(cluster, Filter { states: &args.state, kinds: &args.kind })?;
+    let listed = groups_of_all(
+        cluster,
+        Filter { states: &args.state, kinds: &args.kind, ..Filter::default() },
+    )?;
     let groups = standings(cluster, listed, |_| true);
     let lags = lags(cluster, &groups)?;
     if args.json {

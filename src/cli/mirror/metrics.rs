@@ -112,8 +112,11 @@ impl Metrics {
 }
 
 impl Site for Metrics {
-    const CLIENTS_MAX: usize = METRICS_CLIENTS_MAX;
     const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+    fn clients_max(&self) -> usize {
+        METRICS_CLIENTS_MAX
+    }
 
     async fn answer(&self, request: Request, _: Call) -> Response {
         match (request.method.as_str(), request.path.as_str()) {

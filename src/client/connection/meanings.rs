@@ -87,8 +87,8 @@ const MEANINGS: &[(&[ErrorCode], &str)] = &[
     ),
     (
         &[ErrorCode::POLICY_VIOLATION],
-        "a limit or a rule of the cluster forbids it, such as that of a mirror topic; check the \
-         settings",
+        "a limit or a rule of the cluster forbids it, such as the memory for groups or the rule of \
+         a mirror topic; 'hutong cluster status' names the limits that are reached",
     ),
     // Records.
     (

@@ -32,7 +32,8 @@ pub fn subscriptions(
     cluster: &mut Cluster,
     goes_on: impl FnMut(usize) -> bool,
 ) -> Result<Vec<SubscribedQueues>> {
-    let listed = groups_of_all(cluster, Filter { states: &[], kinds: &[SHARE.to_owned()] })?;
+    let listed =
+        groups_of_all(cluster, Filter { kinds: &[SHARE.to_owned()], ..Filter::default() })?;
     let mut all = Vec::new();
     for group in standings(cluster, listed, goes_on) {
         let mut sums = BTreeMap::<&str, QueueState>::new();

@@ -12,7 +12,6 @@ use super::modern::{
 use super::outbox::GroupFollowUp;
 use super::record::Record;
 use super::registry::LiveGroup;
-use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::time::Time;
 
 impl Coordinator {
@@ -88,9 +87,12 @@ impl Coordinator {
         if past.is_none() && request.member_epoch != JOIN_EPOCH {
             return Err(not_found(id, "not found"));
         }
-        if stored.is_none() && self.groups.is_full(context.store) {
+        if stored.is_none() && self.groups.is_full(context.store, context.settings.stored_bytes_max)
+        {
             let message = format!(
-                "{CONSUMER_GROUPS_MAX} groups are kept beside this one already, and no more may be."
+                "The coordinator keeps {} groups, and has no room for more: delete unused ones \
+                 with 'hutong group delete --idle 1d'.",
+                context.store.len()
             );
             return Err(GroupError::new(ErrorKind::PolicyViolation, message));
         }

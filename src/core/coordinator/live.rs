@@ -14,7 +14,6 @@ use super::record::{CommittedOffset, Record};
 use super::registry::{LiveGroup, Registry};
 use super::store::{Store, StoredMembers};
 use crate::replicated::Batch;
-use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::ids::{FirstKey, PartitionKey};
 use hutong_protocol::model::time::Time;
 
@@ -31,7 +30,7 @@ pub struct Coordinator {
     pub(crate) has_found_topics: bool,
     /// The batch with the last record that expires offsets, or 0.
     last_expiry: u64,
-    /// Whether the last check has found that the stored groups take too much memory.
+    /// Whether the stored groups took nearly all of their memory at the last decision.
     pub(crate) is_too_large: bool,
     /// Before this time, the leader doesn't look for idle groups to delete, since its last search
     /// found too few.
@@ -136,11 +135,11 @@ impl Coordinator {
         self.outbox.propose(record, GroupFollowUp::Nothing);
     }
 
-    /// Refuses a new group if there are too many already.
+    /// Refuses a new group if there is no room for it.
     pub(super) fn check_count(&self, context: Context<'_>, group: &str) -> Result<(), Fault> {
         if self.groups.get(group).is_none()
             && context.store.group(group).is_none()
-            && context.store.len() >= CONSUMER_GROUPS_MAX
+            && self.groups.is_full(context.store, context.settings.stored_bytes_max)
         {
             return Err(Fault::TooManyGroups);
         }

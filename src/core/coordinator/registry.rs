@@ -130,11 +130,11 @@ impl Registry {
         self.ids.iter().filter_map(|id| Some((&**id, self.get(id)?)))
     }
 
-    /// Whether there are so many groups that no new one may be made.
-    pub fn is_full(&self, store: &Store) -> bool {
+    /// Whether there are so many groups that no new one may be made, or they take `bytes_max`.
+    pub fn is_full(&self, store: &Store, bytes_max: usize) -> bool {
         // Groups that only exist because a client asked for a member id don't count.
         let joined = self.groups.len().saturating_sub(GIVEN_MEMBER_IDS_MAX);
-        store.len().max(joined) >= CONSUMER_GROUPS_MAX
+        store.len().max(joined) >= CONSUMER_GROUPS_MAX || store.bytes() >= bytes_max
     }
 
     /// How much memory all groups here take.

@@ -43,15 +43,17 @@ const WITH_STAGED: u8 = 2;
 const WITH_TOPICS: u8 = 3;
 
 /// About how much memory a group takes without its id and offsets.
-const GROUP_BYTES: usize = 1024;
+const GROUP_BYTES: usize = 2048;
 /// About how much memory an offset takes without its metadata.
-const OFFSET_BYTES: usize = 128;
+const OFFSET_BYTES: usize = 200;
 
 /// The consumer groups of one Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
     groups: BTreeMap<String, StoredGroup>,
     index: staged::StagedIndex,
+    /// The sum of [`StoredGroup::bytes`].
+    bytes: usize,
 }
 
 /// One consumer group: its offsets and, if it has or had any, its members.
@@ -97,8 +99,7 @@ impl StoredGroup {
 
     /// About how much memory the group takes without its members and staged offsets.
     pub(crate) fn bytes(&self, id: &str) -> usize {
-        let offsets = self.offsets.values().map(|offset| OFFSET_BYTES + offset.metadata.len());
-        GROUP_BYTES + id.len() + offsets.sum::<usize>()
+        GROUP_BYTES + id.len() + self.offsets.values().map(bytes_of).sum::<usize>()
     }
 
     /// How many members the consumer group has.
@@ -133,8 +134,10 @@ impl Store {
         match record {
             Record::OffsetsCommitted { group, offsets } => {
                 self.unstage(&group, offsets.iter().map(|(key, _)| *key));
-                let stored = &mut self.groups.entry(group).or_default().offsets;
-                offsets.into_iter().for_each(|(key, offset)| commit(stored, key, offset));
+                let stored = &mut entry(&mut self.groups, group, &mut self.bytes).offsets;
+                for (key, offset) in offsets {
+                    commit(stored, key, offset, &mut self.bytes);
+                }
             }
             Record::OffsetsStaged { group, producer_id, offsets, .. } => {
                 self.stage(&group, producer_id, offsets);
@@ -143,10 +146,10 @@ impl Store {
                 self.unstage(&group, partitions.iter().copied());
                 let Some(stored) = self.groups.get_mut(&group) else { return };
                 for partition in partitions {
-                    stored.offsets.remove(&partition);
+                    self.bytes -= stored.offsets.remove(&partition).as_ref().map_or(0, bytes_of);
                 }
                 if stored.is_empty() {
-                    self.groups.remove(&group);
+                    self.remove(&group);
                 }
             }
             Record::OffsetsExpired { group, offsets } => {
@@ -156,11 +159,12 @@ impl Store {
                     if known.is_some_and(|offset| offset.committed_at == committed_at)
                         && !stored.staged.contains_key(&partition)
                     {
+                        self.bytes -= known.map_or(0, bytes_of);
                         stored.offsets.remove(&partition);
                     }
                 }
                 if stored.is_unused() {
-                    self.groups.remove(&group);
+                    self.remove(&group);
                 }
             }
             Record::TopicsBegun { group, topics } => {
@@ -174,10 +178,11 @@ impl Store {
                 }
             }
             Record::Classic { group, state } => {
-                self.groups.entry(group).or_default().members = StoredMembers::Classic(state);
+                entry(&mut self.groups, group, &mut self.bytes).members =
+                    StoredMembers::Classic(state);
             }
             Record::Modern { group, records } => {
-                let members = &mut self.groups.entry(group).or_default().members;
+                let members = &mut entry(&mut self.groups, group, &mut self.bytes).members;
                 if !matches!(members, StoredMembers::Modern(_)) {
                     *members = StoredMembers::Modern(ModernState::default());
                 }
@@ -186,14 +191,23 @@ impl Store {
                 }
             }
             Record::GroupDeleted { group } => {
-                let Some(StoredGroup { staged, .. }) = self.groups.remove(&group) else { return };
+                let Some(StoredGroup { staged, .. }) = self.remove(&group) else { return };
                 // Offsets that an open transaction has staged survive the group's deletion. They
                 // are treated as sent after it, so that their transaction stays whole.
                 if !staged.is_empty() {
-                    self.groups.insert(group, StoredGroup { staged, ..StoredGroup::default() });
+                    entry(&mut self.groups, group, &mut self.bytes).staged = staged;
                 }
             }
         }
+    }
+
+    fn remove(&mut self, id: &str) -> Option<StoredGroup> {
+        self.groups.remove(id).inspect(|group| self.bytes -= group.bytes(id))
+    }
+
+    /// About how much memory all groups take, without their members and staged offsets.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The group with this id.
@@ -270,6 +284,7 @@ impl Store {
             if store.groups.last_key_value().is_some_and(|(last, _)| *last >= id) {
                 return Err(DecodeError::OutOfOrder("consumer groups"));
             }
+            store.bytes += group.bytes(&id);
             store.groups.insert(id, group);
         }
         reader.end()?;
@@ -296,11 +311,38 @@ impl replicated::Store for Store {
     }
 }
 
-fn commit(all: &mut BTreeMap<FirstKey, CommittedOffset>, key: FirstKey, new: CommittedOffset) {
-    let Some(old) = all.get_mut(&key) else { return drop(all.insert(key, new)) };
+/// About how much memory a committed offset takes.
+fn bytes_of(offset: &CommittedOffset) -> usize {
+    OFFSET_BYTES + offset.metadata.len()
+}
+
+/// The group with this id. A missing one is made, and its memory is added to `bytes`.
+fn entry<'a>(
+    groups: &'a mut BTreeMap<String, StoredGroup>,
+    id: String,
+    bytes: &mut usize,
+) -> &'a mut StoredGroup {
+    groups.entry(id).or_insert_with_key(|id| {
+        *bytes += GROUP_BYTES + id.len();
+        StoredGroup::default()
+    })
+}
+
+/// Stores an offset, and keeps the memory in `bytes` right.
+fn commit(
+    all: &mut BTreeMap<FirstKey, CommittedOffset>,
+    key: FirstKey,
+    new: CommittedOffset,
+    bytes: &mut usize,
+) {
+    let Some(old) = all.get_mut(&key) else {
+        *bytes += bytes_of(&new);
+        return drop(all.insert(key, new));
+    };
     // A mirror that commits the same copied offset again must not undo a consumer's later commit.
     let is_overtaken = new.copied.is_some() && new.copied == old.copied && new.offset != old.offset;
     if !is_overtaken {
+        *bytes = *bytes + new.metadata.len() - old.metadata.len();
         *old = CommittedOffset { copied: new.copied.or(old.copied), ..new };
     }
 }

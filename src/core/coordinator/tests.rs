@@ -82,6 +82,7 @@ impl Default for Host {
                 session_timeout_max: Duration::from_secs(60),
                 members_max: 100,
                 held_bytes_max: MemorySizes::DEFAULT.consumer_groups,
+                stored_bytes_max: usize::MAX,
                 staged_bytes_max: MemorySizes::DEFAULT.staged_offsets,
             },
             catalog: Catalog::default(),

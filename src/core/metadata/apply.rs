@@ -319,7 +319,7 @@ impl Catalog {
     /// Removes a permanently deleted topic from the rest of the catalog: share groups, trash and
     /// moves. Returns the keys of its partitions, and then those of their moves' copies.
     pub(super) fn forget_topic(&mut self, topic: &Topic) -> Vec<PartitionKey> {
-        self.share_groups.forget_topic(topic.id);
+        self.share_groups.forget_topic(topic.id, self.level);
         self.trash.forget(&topic.id);
         self.forget_moves(&topic.partitions);
         let keys = topic.keys();

@@ -42,6 +42,9 @@ pub enum CatalogError {
     /// All topics together would have too many partitions.
     #[error("{0}")]
     TooManyPartitions(String),
+    /// The smallest node has no memory for what the command adds.
+    #[error("{0}")]
+    NoMemory(String),
     /// The catalog's Raft group has no leader, or lost it while the command was handled. Only a
     /// look at the catalog shows whether the command was carried out. Applying a command never
     /// returns this.

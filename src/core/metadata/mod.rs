@@ -15,6 +15,7 @@
 //! - `catalog`: the state and its lookups
 //! - `command`, `apply`: the commands, and the code that checks them and carries them out
 //! - `error`: the reasons for which a command is refused
+//! - `sizes`: how much memory the catalog takes
 //! - `snapshot`, `codec`: the encoded catalog
 //! - `placement`: chooses the groups for new partitions and for consumer groups
 //! - `epochs`: the leader epochs of partitions, which never fall under one topic name
@@ -65,6 +66,7 @@ pub(crate) mod relief;
 mod schemas;
 pub mod settings;
 mod share_groups;
+mod sizes;
 mod snapshot;
 mod spreading;
 mod transaction_version;

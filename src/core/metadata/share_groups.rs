@@ -14,6 +14,7 @@ use hutong_protocol::limits::{
 };
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_list};
 use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::release::FeatureLevel;
 
 /// A change of one share group. Topics and partitions that don't exist are skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +67,13 @@ pub struct AlteredStart {
     pub offset: i64,
 }
 
+/// How many share groups there are, with their subscriptions and their altered start offsets.
+pub(crate) struct ShareCounts {
+    pub groups: usize,
+    pub subscriptions: usize,
+    pub starts: usize,
+}
+
 /// All share groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareGroups {
@@ -108,11 +116,22 @@ impl ShareGroups {
         owners.filter_map(move |(_, id)| Some((id.as_str(), self.subscription(id, topic)?)))
     }
 
-    /// Ends all subscriptions to a topic that is gone for good.
-    pub(super) fn forget_topic(&mut self, topic: TopicId) {
+    /// The numbers that count against the limits.
+    pub(crate) fn counts(&self) -> ShareCounts {
+        let ShareGroups { groups, owners, starts } = self;
+        ShareCounts { groups: groups.len(), subscriptions: owners.len(), starts: *starts }
+    }
+
+    /// Ends all subscriptions to a topic that is gone for good. From level 7 on, a group goes with
+    /// its last topic. If it has members, their next heartbeat makes it anew.
+    pub(super) fn forget_topic(&mut self, topic: TopicId, level: FeatureLevel) {
         let owners = self.owners.range((topic, 0)..=(topic, u64::MAX));
         for id in owners.map(|(_, id)| id.clone()).collect::<Vec<_>>() {
             self.unsubscribe(&id, topic);
+            if level >= FeatureLevel::SHARE_GROUPS_END && self.groups[&id].subscriptions.is_empty()
+            {
+                self.groups.remove(&id);
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use crate::partition::producers::{NO_MARKER, ProducerState, Producers, Remembere
 use crate::partition::{EpochStart, Partition};
 use hutong_protocol::model::codec::{DecodeError, Reader};
 use hutong_protocol::model::ids::PartitionKey;
-use hutong_protocol::model::position::{Offset, Position, Term};
+use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 
 /// The encoded size of a sparse index entry, which is four numbers.
 const INDEX_ENTRY_BYTES: usize = 32;
@@ -146,7 +146,9 @@ fn decode_producers(reader: &mut Reader<'_>) -> Result<Producers, DecodeError> {
             })
         })?;
         let batches = VecDeque::from(batches);
-        producers.insert(id, ProducerState { epoch, coordinator_epoch: NO_MARKER, batches });
+        let last_entry = LogIndex(0);
+        producers
+            .insert(id, ProducerState { epoch, coordinator_epoch: NO_MARKER, batches, last_entry });
     }
     Ok(producers)
 }

@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 
 use crate::partition::transactions::OpenOffsets;
 use hutong_protocol::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
-use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::position::{LogIndex, Offset};
 
 /// The producer of a batch, and the sequence numbers of its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,14 @@ pub struct ProducerState {
     /// don't store it.
     pub coordinator_epoch: i32,
     pub batches: VecDeque<Remembered>,
+    /// The entry of the last batch. Checkpoints don't store it, so it is 0 for a batch before one.
+    pub last_entry: LogIndex,
 }
+
+/// Orders the producers of all partitions of a Raft group by their last batches, the oldest first.
+/// It has the batch's entry, and the producer id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LastUse(LogIndex, i64);
 
 impl ProducerState {
     fn last_offset(&self) -> Option<Offset> {
@@ -128,29 +135,35 @@ impl Producers {
 
     /// Remembers a batch that was appended.
     pub fn appended(&mut self, sequence: &Sequence, base_offset: Offset) {
-        self.appended_beside(None, sequence, base_offset);
+        self.appended_beside(None, sequence, base_offset, LogIndex(0));
     }
 
-    /// Remembers a batch that was appended, in a partition that may have open transactions.
+    /// Remembers a batch that was appended, in a partition that may have open transactions. Returns
+    /// whether its producer is new.
     pub(super) fn appended_beside(
         &mut self,
         open: Option<&OpenOffsets>,
         sequence: &Sequence,
         base_offset: Offset,
-    ) {
-        if !self.by_id.contains_key(&sequence.producer_id) {
+        entry: LogIndex,
+    ) -> bool {
+        let is_new = !self.by_id.contains_key(&sequence.producer_id);
+        if is_new {
             self.make_room(open);
         }
         let producer = self.by_id.entry(sequence.producer_id).or_insert_with(|| ProducerState {
             epoch: sequence.epoch,
             coordinator_epoch: NO_MARKER,
             batches: VecDeque::new(),
+            last_entry: entry,
         });
+        producer.last_entry = entry;
         if producer.epoch != sequence.epoch {
             producer.epoch = sequence.epoch;
             producer.batches.clear();
         }
         producer.remember(Remembered { first: sequence.first, last: sequence.last(), base_offset });
+        is_new
     }
 
     /// Notes the coordinator epoch of a producer's transaction marker, when the marker's entry is
@@ -198,9 +211,27 @@ impl Producers {
     /// Forgets the producers whose last batch lies before an offset, unless they have an open
     /// transaction. Returns how many.
     pub(super) fn forget(&mut self, before: Offset, open: Option<&OpenOffsets>) -> usize {
+        self.keep(open, |_, producer| producer.last_offset() >= Some(before))
+    }
+
+    /// Like `forget`, for the producers that were last used no later than `newest`.
+    pub(super) fn evict(&mut self, newest: LastUse, open: Option<&OpenOffsets>) -> usize {
+        self.keep(open, |id, producer| LastUse(producer.last_entry, id) > newest)
+    }
+
+    /// The last use of each producer, in no order.
+    pub(crate) fn last_uses(&self) -> impl Iterator<Item = LastUse> {
+        self.by_id.iter().map(|(id, producer)| LastUse(producer.last_entry, *id))
+    }
+
+    fn keep(
+        &mut self,
+        open: Option<&OpenOffsets>,
+        stays: impl Fn(i64, &ProducerState) -> bool,
+    ) -> usize {
         let count = self.by_id.len();
         self.by_id.retain(|id, producer| {
-            producer.last_offset() >= Some(before) || open.is_some_and(|open| open.contains_key(id))
+            stays(*id, producer) || open.is_some_and(|open| open.contains_key(id))
         });
         self.by_id.shrink_to(2 * self.by_id.len());
         self.silent = VecDeque::new();
@@ -228,6 +259,11 @@ impl Producers {
     /// Whether a batch of this producer is remembered.
     pub(crate) fn knows(&self, producer_id: i64) -> bool {
         self.by_id.contains_key(&producer_id)
+    }
+
+    /// How many producers are known.
+    pub fn len(&self) -> usize {
+        self.by_id.len()
     }
 
     /// Whether no producer is known.

@@ -76,7 +76,7 @@ mod tests {
 
     fn write(partition: &mut Partition, producer_id: i64) {
         let sequence = Sequence { producer_id, epoch: 0, first: 0, count: 1 };
-        partition.remember(&sequence, partition.log_end);
+        partition.remember(&sequence, partition.log_end, Default::default());
         partition.log_end.0 += 1;
         partition.commit(partition.log_end);
     }
@@ -99,7 +99,11 @@ mod tests {
         let mut partition = Partition::new(PartitionKey(1));
         (1..=2).for_each(|id| write(&mut partition, id));
         partition.begin_transaction(1, Offset(0));
-        partition.remember(&Sequence { producer_id: 3, epoch: 0, first: 0, count: 1 }, Offset(2));
+        partition.remember(
+            &Sequence { producer_id: 3, epoch: 0, first: 0, count: 1 },
+            Offset(2),
+            Default::default(),
+        );
         let expire = |partition: &mut Partition, hours| {
             let now = Time(0) + HOUR * hours;
             partition.expire_producers(HOUR, now, now)

@@ -10,9 +10,9 @@ use rustc_hash::FxHashMap;
 
 use crate::partition::Partition;
 use crate::partition::aborted::AbortedList;
-use crate::partition::producers::Sequence;
+use crate::partition::producers::{LastUse, Sequence};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
-use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::position::{LogIndex, Offset};
 
 pub use crate::partition::aborted::Aborted;
 
@@ -165,11 +165,17 @@ impl Partition {
     }
 
     /// Remembers a producer's batch that was appended. No producer with an open transaction is
-    /// forgotten to make room for it.
+    /// forgotten to make room for it. Returns whether the producer is new.
     #[inline]
-    pub fn remember(&mut self, sequence: &Sequence, base_offset: Offset) {
+    pub fn remember(&mut self, sequence: &Sequence, base_offset: Offset, entry: LogIndex) -> bool {
         let open = self.transactions.as_ref().map(|all| &all.open);
-        self.producers.appended_beside(open, sequence, base_offset);
+        self.producers.appended_beside(open, sequence, base_offset, entry)
+    }
+
+    /// Forgets the producers that were last used no later than `newest`, unless they have an open
+    /// transaction. Returns how many.
+    pub(crate) fn evict_producers(&mut self, newest: LastUse) -> usize {
+        self.producers.evict(newest, self.transactions.as_ref().map(|all| &all.open))
     }
 
     /// Appends the transactions to a checkpoint.

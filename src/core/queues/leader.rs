@@ -11,7 +11,7 @@ use super::members::Members;
 use super::record::{QueueId, QueueRecord};
 use super::store::{Queue, QueueStore};
 use crate::replicated::{Batch, Caller, FollowUp, Outbox};
-use hutong_protocol::limits::{ENTRY_BYTES_TARGET, QUEUES_MAX, QueueBounds};
+use hutong_protocol::limits::{ENTRY_BYTES_TARGET, QueueBounds};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::Time;
 
@@ -159,7 +159,7 @@ impl QueueLeader {
         record: impl FnOnce(&mut Vec<u8>),
     ) -> bool {
         let count = store.iter().len().max(self.queues.len());
-        if count >= QUEUES_MAX && self.number(store, id).is_none() {
+        if count >= self.bounds.queues && self.number(store, id).is_none() {
             return false;
         }
         self.forget(id);

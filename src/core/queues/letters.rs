@@ -9,7 +9,8 @@ use super::ranges::size;
 use super::record::LetterCause;
 use hutong_protocol::kafka::queue_headers::{LETTER_COPY, LETTER_PREFIX, LETTER_SOURCE};
 use hutong_protocol::kafka::record_batch::{
-    BatchHeader, BatchProducer, CODEC_NONE, CODEC_ZSTD, NewHeader, NewRecord, build_full_batch,
+    BatchHeader, BatchProducer, CODEC_GZIP, CODEC_NONE, CODEC_ZSTD, NewHeader, NewRecord,
+    build_full_batch,
 };
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
 use hutong_protocol::limits::{
@@ -19,6 +20,8 @@ use hutong_protocol::model::ids::PartitionKey;
 
 /// The most offsets that one batch of dead letters covers.
 const OFFSETS_AT_ONCE: i64 = 500;
+/// gzip is slow, and the shard does nothing else meanwhile. So such a batch is full at this size.
+const GZIP_BYTES_TARGET: usize = 128 << 10;
 
 /// A batch of dead letters, for a partition of the same Raft group.
 #[derive(Clone, Debug)]
@@ -87,12 +90,14 @@ impl Live {
                 copy_records(batch, header.codec(), &mut letters, &mut bytes);
             }
         }
-        let Letter { offset: last, codec, why, .. } = *letters.last()?;
+        let Letter { offset: last, why, .. } = *letters.last()?;
         self.finish_dying(covered.start..last + 1);
-        // A batch can only be too large if it has a single letter, whose record fitted into its
-        // original batch because the producer had compressed it. So try to compress the letter,
-        // too.
-        let mut tries = [CODEC_NONE, CODEC_ZSTD, codec].into_iter();
+        // Letters keep the compression of their jobs, or they could take many times their space.
+        // The job's consumers know that codec, too. zstd is only for a single letter that its own
+        // headers have made too large.
+        let mut codecs = letters.iter().map(|letter| letter.codec);
+        let codec = codecs.find(|codec| *codec != CODEC_NONE).unwrap_or(CODEC_NONE);
+        let mut tries = [codec, CODEC_ZSTD].into_iter();
         let whole = tries.find_map(|codec| {
             batch_of(&letters, now_ms, codec).filter(|batch| batch.len() <= STORED_BATCH_BYTES_MAX)
         });
@@ -121,17 +126,18 @@ fn batch_of(letters: &[Letter], now_ms: i64, codec: u8) -> Option<Vec<u8>> {
 /// that don't fit into one batch are removed, and are written with the next batch.
 fn copy_records(batch: &[u8], codec: u8, letters: &mut Vec<Letter>, bytes: &mut usize) {
     let Ok(batch) = Unpacked::new(batch, &mut { PRODUCE_DECOMPRESSED_BYTES_MAX }) else { return };
+    let bytes_max = if codec == CODEC_GZIP { GZIP_BYTES_TARGET } else { ENTRY_BYTES_TARGET };
     for record in batch.records().map_while(Result::ok) {
         let Ok(at) = letters.binary_search_by_key(&record.offset, |letter| letter.offset) else {
             continue;
         };
         let own = bytes_of(&record);
-        if at > 0 && *bytes + own > ENTRY_BYTES_TARGET {
+        if at > 0 && *bytes + own > bytes_max {
             return letters.truncate(at);
         }
         *bytes += own;
         letters[at].copy(&record, codec);
-        if own > ENTRY_BYTES_TARGET {
+        if own > bytes_max {
             return letters.truncate(at + 1);
         }
     }

@@ -112,6 +112,11 @@ impl Members {
         self.groups.keys().map(String::as_str)
     }
 
+    /// The number of members, and of the topics that they name.
+    pub(crate) fn size(&self) -> usize {
+        self.size
+    }
+
     /// Takes a heartbeat. `find` returns the id and size of a topic that the share group has
     /// subscribed to. Returns the member, and whether it must be told its assignment.
     ///

@@ -12,8 +12,7 @@ use super::record::TransactionRecord;
 use super::timers::{Clock, REPEAT_MS};
 use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
 use hutong_protocol::limits::{
-    OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_OUTCOMES_OWED_MAX, TRANSACTION_PARTS_MAX,
-    TRANSACTION_WAIT_MS, TRANSACTIONAL_IDS_MAX,
+    TRANSACTION_OUTCOMES_OWED_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS,
 };
 use hutong_protocol::model::ids::{ConnectionId, RaftGroupId};
 use hutong_protocol::model::position::Term;
@@ -173,7 +172,7 @@ impl TransactionLeader {
     }
 
     fn create(&mut self, id: &str, timeout_ms: u32, context: &mut Context) -> Result<(), Fault> {
-        if self.ids.len() >= TRANSACTIONAL_IDS_MAX {
+        if self.ids.len() >= self.bounds.ids {
             return Err(Fault::TooMany);
         }
         let producer_id = (context.producer_id)().ok_or(Fault::Busy)?;
@@ -283,7 +282,7 @@ impl TransactionLeader {
         let parts: Vec<_> =
             named.iter().copied().filter(|part| !live.parts.contains(part)).collect();
         if live.parts.len() + parts.len() > TRANSACTION_PARTS_MAX
-            || self.parts + parts.len() > OPEN_TRANSACTION_PARTS_MAX
+            || self.parts + parts.len() > self.bounds.parts
         {
             return Err(Fault::TooMany);
         }

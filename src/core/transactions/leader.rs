@@ -12,6 +12,7 @@ use super::store::TransactionStore;
 use super::timers::Timers;
 use super::words::{Answer, Caller, Outcome};
 use crate::replicated::Batch;
+use hutong_protocol::limits::{OPEN_TRANSACTION_PARTS_MAX, TRANSACTIONAL_IDS_MAX};
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
@@ -20,9 +21,18 @@ use hutong_protocol::model::time::{Now, Time, Wallclock};
 /// its time-out.
 const HANGS_AFTER_MS: i64 = 10_000;
 
+/// How many transactional ids a Raft group may have, and how many partitions all its open
+/// transactions may have.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TransactionBounds {
+    pub ids: usize,
+    pub parts: usize,
+}
+
 /// The state that only the leader has. It lives for one term.
 #[derive(Debug)]
 pub struct TransactionLeader {
+    pub(crate) bounds: TransactionBounds,
     pub(super) ids: BTreeMap<Rc<str>, LiveId>,
     /// How many partitions and offset stores the open transactions of all ids have added.
     pub(super) parts: usize,
@@ -73,6 +83,11 @@ pub struct Numbers {
 }
 
 impl TransactionLeader {
+    /// How many partitions the open transactions have, as their coordinator or as a participant.
+    pub(crate) fn open_parts(&self) -> usize {
+        self.parts.max(self.participant.written)
+    }
+
     /// Continues with the state that the last leader recorded. `written` has the producer ids of
     /// each partition's open transactions.
     pub fn recover(
@@ -84,6 +99,10 @@ impl TransactionLeader {
         now: Now,
     ) -> TransactionLeader {
         let mut leader = TransactionLeader {
+            bounds: TransactionBounds {
+                ids: TRANSACTIONAL_IDS_MAX,
+                parts: OPEN_TRANSACTION_PARTS_MAX,
+            },
             ids: BTreeMap::new(),
             parts: 0,
             participant: Participant::recover(store, written, now),

@@ -39,6 +39,7 @@ mod words;
 
 pub use coordinator::EndRequest;
 pub use id_state::{IdState, Phase};
+pub(crate) use leader::TransactionBounds;
 pub use leader::{Context, Numbers, TransactionLeader};
 pub use message::{Enrolment, Envelope, Message};
 pub use outbox::Ending;

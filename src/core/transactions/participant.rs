@@ -21,9 +21,7 @@ use super::record::{Opened, TransactionRecord};
 use super::store::TransactionStore;
 use super::timers::REPEAT_MS;
 use super::words::{Answer, Caller, Fault, Outcome, Part, Producer, Protocol};
-use hutong_protocol::limits::{
-    OPEN_TRANSACTION_PARTS_MAX, TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS,
-};
+use hutong_protocol::limits::{TRANSACTION_PARTS_MAX, TRANSACTION_WAIT_MS};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Time};
@@ -50,7 +48,7 @@ impl Pass {
 pub(super) struct Participant {
     open: BTreeMap<i64, OpenTransaction>,
     /// The total number of partitions in all `OpenTransaction::written`.
-    written: usize,
+    pub written: usize,
     /// The unanswered messages to coordinators, by producer id and request.
     questions: BTreeMap<(i64, Caller), Question>,
     coordinators: BTreeMap<RaftGroupId, CoordinatorTerm>,
@@ -419,7 +417,7 @@ impl TransactionLeader {
         let open = open.filter(|open| Pass::of(open.opened.number) == pass).ok_or(Fault::Fenced)?;
         let is_first = !open.written.contains(&key);
         let is_full = open.written.len() >= TRANSACTION_PARTS_MAX
-            || self.participant.written >= OPEN_TRANSACTION_PARTS_MAX;
+            || self.participant.written >= self.bounds.parts;
         if is_first && is_full {
             return Err(Fault::TooMany);
         }

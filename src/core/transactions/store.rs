@@ -59,7 +59,7 @@ impl TransactionStore {
     }
 
     /// All transactional ids whose coordinator this group is, sorted.
-    pub fn ids(&self) -> impl Iterator<Item = (&Rc<str>, &StoredId)> {
+    pub fn ids(&self) -> impl ExactSizeIterator<Item = (&Rc<str>, &StoredId)> {
         self.ids.iter()
     }
 

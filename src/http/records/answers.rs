@@ -64,7 +64,13 @@ pub fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
         code if is_denial(code) => 403,
         ErrorCode::POLICY_VIOLATION => 409,
         ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE => 413,
-        ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP => 422,
+        ErrorCode::INVALID_RECORD => 422,
+        // The port has checked the timestamps by the same rules, so the caller isn't at fault.
+        ErrorCode::INVALID_TIMESTAMP => {
+            let why = "the clocks of this node and of the partition's leader disagree, so nothing \
+                       was written: try again, and set the wrong clock right";
+            return Err(Refusal::new(503, why));
+        }
         _ => 503,
     };
     Err(Refusal::new(status, server_error(code, message)))

@@ -14,7 +14,6 @@ use tokio::time::Instant;
 
 use super::answers::{RecordFate, UNKNOWN, check, is_final};
 use hutong_client::json::Entry;
-use hutong_client::records::now_ms;
 use hutong_node::http::Refusal;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
@@ -114,7 +113,7 @@ impl CallerBacklog {
     }
 
     /// The batch to send now, if there is one. [`CallerBacklog::settle`] must follow.
-    pub fn seal(&mut self, batch_bytes_max: usize) -> Option<Bytes> {
+    pub fn seal(&mut self, batch_bytes_max: usize, now_ms: i64) -> Option<Bytes> {
         if self.sealed.is_none() {
             let producer = self.producer.filter(|_| !self.waiting.is_empty())?;
             let mut bytes = BATCH_HEADER_BYTES;
@@ -125,7 +124,7 @@ impl CallerBacklog {
             });
             let count = fitting.count().max(1);
             let parts = Vec::from_iter(self.waiting.drain(..count));
-            let batch = batch_of(parts.iter().flat_map(|part| &part.entries), producer);
+            let batch = batch_of(parts.iter().flat_map(|part| &part.entries), producer, now_ms);
             self.sealed = Some(Sealed { batch: batch.into(), parts, is_in_doubt: false });
         }
         self.sealed.as_ref().map(|sealed| sealed.batch.clone())
@@ -153,7 +152,8 @@ impl CallerBacklog {
                 | ErrorCode::UNKNOWN_PRODUCER_ID
                 | ErrorCode::INVALID_PRODUCER_EPOCH
         );
-        let is_refused = is_final(&refusal) || code == ErrorCode::KAFKA_STORAGE_ERROR;
+        let is_refused = is_final(&refusal)
+            || matches!(code, ErrorCode::KAFKA_STORAGE_ERROR | ErrorCode::INVALID_TIMESTAMP);
         // The last code means that the schemas couldn't be checked, or that the partition has
         // forgotten the producer and wants the batch again.
         let is_unwritten = matches!(
@@ -219,10 +219,13 @@ impl CallerBacklog {
     }
 }
 
-/// An uncompressed batch. Records without a timestamp get the present time.
-pub fn batch_of<'a>(entries: impl Iterator<Item = &'a Entry>, producer: BatchProducer) -> Vec<u8> {
+/// An uncompressed batch. Records without a timestamp get the time `now`.
+pub fn batch_of<'a>(
+    entries: impl Iterator<Item = &'a Entry>,
+    producer: BatchProducer,
+    now: i64,
+) -> Vec<u8> {
     let mut entries = entries.peekable();
-    let now = now_ms();
     let base = entries.peek().and_then(|first| first.timestamp).unwrap_or(now);
     let records = entries.map(|entry| {
         let key = entry.key.as_deref();
@@ -258,7 +261,7 @@ mod tests {
     }
 
     fn answer(backlog: &mut CallerBacklog, code: ErrorCode) -> Bytes {
-        let batch = backlog.seal(1 << 20).unwrap();
+        let batch = backlog.seal(1 << 20, 0).unwrap();
         let answer = PartitionProduceResponse::default().with_error_code(code.0);
         backlog.settle(Ok(&answer.with_base_offset(10)));
         batch
@@ -315,6 +318,13 @@ mod tests {
                 assert_eq!(fates(&mut told), [Err(UNKNOWN)]);
             }
         }
+    }
+
+    #[test]
+    fn a_timestamp_that_only_the_leader_refuses_is_a_fault_of_the_nodes() {
+        let (mut backlog, mut told) = backlog(2);
+        answer(&mut backlog, ErrorCode::INVALID_TIMESTAMP);
+        assert_eq!(fates(&mut told), [Err(503); 2]);
     }
 
     #[test]

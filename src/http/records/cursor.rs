@@ -19,7 +19,7 @@ use hutong_protocol::model::ids::TopicId;
 
 const VERSION: u8 = 1;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Cursor {
     pub topic: TopicId,
     /// The index of the partition that is read first. They take turns, so that none starves.

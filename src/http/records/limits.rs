@@ -4,8 +4,6 @@ use std::time::Duration;
 
 /// The largest body.
 pub const REST_BODY_BYTES_MAX: usize = 16 << 20;
-/// The most bytes of all large bodies together, and as much again for the responses to reads.
-pub const REST_BODIES_BYTES_MAX: usize = 64 << 20;
 /// The most records of one request or response.
 pub const REST_RECORDS_MAX: usize = 10_000;
 
@@ -16,7 +14,8 @@ pub const REST_READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most bytes of batches in one Produce request, unless its only batch is larger.
 pub const REST_PRODUCE_BYTES_MAX: usize = 4 << 20;
 
-/// The most reads at the same time. So long polls leave connections for writers.
+/// The most reads at the same time, and no more than half of the port's connections. So long polls
+/// leave connections for writers.
 pub const REST_READS_MAX: usize = 512;
 /// The longest wait of a long poll.
 pub const REST_WAIT_MAX: Duration = Duration::from_secs(30);

@@ -12,6 +12,8 @@
 //! - `write`: checks the records of a request, and gives them their partitions
 //! - `writer`, `backlog`: send the records of many requests together, and find out their fate
 //! - `read`, `cursor`: read records from a position that the caller keeps
+//! - `round`: one Fetch request to each leader, and the response that results
+//! - `read_room`: the memory for fetched records and for responses
 //! - `answers`: the bodies and statuses of responses
 //! - `limits`: the limits of all this
 
@@ -23,6 +25,8 @@ pub mod limits;
 mod query;
 mod questions;
 mod read;
+mod read_room;
+mod round;
 mod site;
 mod topics;
 mod write;
@@ -33,14 +37,11 @@ use std::net::TcpListener;
 use crate::shared::entrance::Entrance;
 use hutong_node::config::Config;
 use hutong_node::http::Server;
-use limits::REST_BODIES_BYTES_MAX;
 
 /// The server for the port that the node has bound.
 pub(crate) fn server(config: &Config, port: TcpListener, entrance: Entrance) -> Option<Server> {
     let rest = config.rest.clone()?;
     crate::shared::announce(&rest, &port, &entrance);
-    // A body is in memory about three times: as it has come, as records, and as batches.
-    let of_limit = config.limits.memory.map_or(usize::MAX, |limit| (limit / 32) as usize);
-    let room = REST_BODIES_BYTES_MAX.min(of_limit);
+    let room = config.limits.port_memory().record_bodies;
     Some(Server::new("http", port, move || site::Rest::new(rest, entrance, room)))
 }

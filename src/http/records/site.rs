@@ -1,5 +1,6 @@
 //! Takes a caller's request, finds out what it asks for and who sent it, and passes it on.
 
+use std::os::fd::RawFd;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use super::topics::RecentTopics;
 use super::write::Writers;
 use crate::shared::brokers::Brokers;
 use crate::shared::entrance::Entrance;
-use crate::shared::limits::{PORT_CLIENT_TIMEOUT, PORT_CLIENTS_MAX};
+use crate::shared::limits::PORT_CLIENT_TIMEOUT;
 use crate::shared::responses::{JSON, refused, response};
 use crate::shared::{self, Port, matches};
 use hutong_client::cluster::metadata_request;
@@ -75,7 +76,8 @@ pub struct Rest {
 
 impl Rest {
     pub fn new(config: RestConfig, entrance: Entrance, room: usize) -> Rest {
-        Rest { port: Port::new(config, entrance), reads: Reads::new(room), room }
+        let port = Port::new(config, entrance);
+        Rest { reads: Reads::new(port.node.files.clients, room), port, room }
     }
 
     async fn route(&self, request: &Request, mut call: Call) -> Result<Response, Refusal> {
@@ -96,8 +98,8 @@ impl Rest {
             call.begin_work();
             return match action {
                 Action::Read => {
-                    Box::pin(self.reads.read(&caller.topics, &topic, ReadOptions::new(&mut query)?))
-                        .await
+                    let asked = ReadOptions::new(&mut query)?;
+                    Box::pin(self.reads.read(&call, &caller.topics, &topic, asked)).await
                 }
                 _ => Box::pin(self.list(&caller, action)).await,
             };
@@ -138,9 +140,20 @@ impl Rest {
 }
 
 impl Site for Rest {
-    const CLIENTS_MAX: usize = PORT_CLIENTS_MAX;
     const CLIENT_TIMEOUT: Duration = PORT_CLIENT_TIMEOUT;
     const HEADERS: &'static [(&'static str, &'static str)] = shared::HEADERS;
+
+    fn clients_max(&self) -> usize {
+        self.port.node.files.clients
+    }
+
+    fn admits(&self, descriptor: RawFd) -> bool {
+        self.port.node.files.admits(descriptor)
+    }
+
+    fn refuse(&self, refusal: Refusal) -> Response {
+        refused(&refusal)
+    }
 
     fn bodies_bytes_max(&self) -> usize {
         self.room

@@ -15,7 +15,6 @@ use super::topics::{IfMissing, RecentTopics, Topic};
 use super::writer::TopicWriter;
 use crate::shared::brokers::is_behind;
 use hutong_client::json::Entry;
-use hutong_client::records::now_ms;
 use hutong_node::http::Refusal;
 use hutong_node::mail::WriteRules;
 use hutong_node::registry::SchemaVerdict;
@@ -126,7 +125,7 @@ async fn check_schemas(
 ) -> Result<(), Refusal> {
     let Some(checks) = topic.rules.schemas.clone() else { return Ok(()) };
     let schemas = &topics.brokers.node.entrance.facts.schemas;
-    let batch = batch_of(entries.iter(), BatchProducer::NONE).into();
+    let batch = batch_of(entries.iter(), BatchProducer::NONE, topic.rules.now_ms()).into();
     match Box::pin(schemas.try_batch(batch, checks)).await {
         SchemaVerdict::Passed => Ok(()),
         SchemaVerdict::Mismatch { index, why } => {
@@ -140,7 +139,7 @@ async fn check_schemas(
 
 /// Refuses a record that the topic's leaders would refuse.
 fn check(rules: &WriteRules, entry: &Entry) -> Result<(), Refusal> {
-    let alone = || batch_of([entry].into_iter(), BatchProducer::NONE);
+    let alone = || batch_of([entry].into_iter(), BatchProducer::NONE, rules.now_ms());
     let bytes_max = rules.batch_bytes_max;
     if BATCH_HEADER_BYTES + entry.bytes() > bytes_max
         && let bytes = alone().len()
@@ -158,14 +157,20 @@ fn check(rules: &WriteRules, entry: &Entry) -> Result<(), Refusal> {
     let mut checked = Ok(());
     if let (Some(time), Some((before_ms, after_ms))) = (entry.timestamp, rules.timestamp_limits_ms)
     {
-        checked = Timestamps { smallest: time, largest: time }.check(now_ms(), before_ms, after_ms);
+        checked =
+            Timestamps { smallest: time, largest: time }.check(rules.now_ms(), before_ms, after_ms);
     }
     if let Some((delay_max_ms, has_priorities)) = rules.queue_headers
         && entry.headers.iter().any(|(name, _)| name.starts_with(b"hutong."))
     {
         let mut bytes_left = u64::MAX;
-        let of_headers =
-            queue_headers::check(&alone(), now_ms(), delay_max_ms, has_priorities, &mut bytes_left);
+        let of_headers = queue_headers::check(
+            &alone(),
+            rules.now_ms(),
+            delay_max_ms,
+            has_priorities,
+            &mut bytes_left,
+        );
         checked = checked.and(of_headers);
     }
     // The broker's words name the record by its place in a batch, which the caller doesn't know.

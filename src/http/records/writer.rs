@@ -196,7 +196,10 @@ impl TopicWriter {
         let mut data = TopicProduceData::default().with_topic_id(Uuid::from_bytes(topic.id.0));
         for partition in partitions {
             let backlog = backlogs.entry(*partition).or_default();
-            let Some(batch) = backlog.seal(topic.rules.batch_bytes_max) else { continue };
+            let Some(batch) = backlog.seal(topic.rules.batch_bytes_max, topic.rules.now_ms())
+            else {
+                continue;
+            };
             bytes += batch.len();
             let own = PartitionProduceData::default().with_index(*partition);
             data.partition_data.push(own.with_records(Some(batch)));

@@ -4,17 +4,11 @@ use std::time::Duration;
 
 /// The largest body. As a string in JSON, a schema is longer than its text.
 pub const REGISTRY_BODY_BYTES_MAX: usize = 4 << 20;
-/// The most bytes of all large bodies together.
-pub const REGISTRY_BODIES_BYTES_MAX: usize = 32 << 20;
 /// The most bytes of schemas in the response to `GET /schemas`.
 pub const REGISTRY_LIST_BYTES_MAX: usize = 16 << 20;
 
 /// The most requests at the same time that wait for the end of the topic.
 pub const REGISTRY_WAITS_MAX: u64 = 32;
-/// The most requests at the same time that make a list, or convert a schema.
-pub const REGISTRY_READS_MAX: u64 = 4;
-/// The most requests at the same time that parse, compare or write.
-pub const REGISTRY_DECISIONS_MAX: u64 = 8;
 /// How long a change is decided anew while other nodes append first.
 pub const REGISTRY_WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 

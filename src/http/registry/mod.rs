@@ -22,11 +22,12 @@ pub(crate) use local::Local;
 
 /// The server for the port that the node has bound.
 pub(crate) fn server(config: &Config, port: TcpListener, entrance: Entrance) -> Option<Server> {
+    let memory = config.limits.port_memory();
     let config = config.registry.clone()?;
     crate::shared::announce(&config, &port, &entrance);
     // With `--dev`, most nodes never see a schema, and then start no thread for them.
     if !config.is_implied {
         entrance.facts.schemas.start();
     }
-    Some(Server::new("registry", port, move || site::RegistryPort::new(config, entrance)))
+    Some(Server::new("registry", port, move || site::RegistryPort::new(config, entrance, memory)))
 }

@@ -1,20 +1,20 @@
 //! The registry's port. Its thread answers known ids itself, and leaves all other work to jobs.
 
+use std::os::fd::RawFd;
 use std::time::Duration;
 
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 
 use super::api::{Api, BlockingWork, Host, Problem, Rights, RoutedRequest};
 use super::audit::{Author, Failures};
-use super::limits::{
-    REGISTRY_BODIES_BYTES_MAX, REGISTRY_BODY_BYTES_MAX, REGISTRY_DECISIONS_MAX, REGISTRY_READS_MAX,
-    REGISTRY_WAITS_MAX,
-};
+use super::limits::{REGISTRY_BODY_BYTES_MAX, REGISTRY_WAITS_MAX};
 use crate::shared::brokers::Brokers;
 use crate::shared::entrance::Entrance;
-use crate::shared::limits::{PORT_CLIENT_TIMEOUT, PORT_CLIENTS_MAX};
+use crate::shared::limits::PORT_CLIENT_TIMEOUT;
+use crate::shared::responses::refused;
 use crate::shared::{self, Port};
 use hutong_node::config::RestConfig;
+use hutong_node::config::port_memory::PortMemory;
 use hutong_node::http::{Call, Jobs, Priority, Refusal, Request, Response, Site};
 use hutong_tls::server::Handshake;
 
@@ -46,17 +46,20 @@ pub struct RegistryPort {
     reads: Jobs,
     decisions: Jobs,
     failures: Failures,
+    bodies_bytes_max: usize,
 }
 
 impl RegistryPort {
-    pub fn new(config: RestConfig, entrance: Entrance) -> RegistryPort {
+    pub fn new(config: RestConfig, entrance: Entrance, memory: PortMemory) -> RegistryPort {
+        let decisions = memory.registry_decisions as u64;
         RegistryPort {
             port: Port::new(config, entrance),
             // Jobs take the state's lock. With a low priority, they could hold up look-ups.
             waits: Jobs::new(REGISTRY_WAITS_MAX, Priority::Usual),
-            reads: Jobs::new(REGISTRY_READS_MAX, Priority::Usual),
-            decisions: Jobs::new(REGISTRY_DECISIONS_MAX, Priority::Usual),
+            reads: Jobs::new(decisions.div_ceil(2), Priority::Usual),
+            decisions: Jobs::new(decisions, Priority::Usual),
             failures: Failures::default(),
+            bodies_bytes_max: memory.registry_bodies,
         }
     }
 
@@ -98,12 +101,23 @@ impl RegistryPort {
 }
 
 impl Site for RegistryPort {
-    const CLIENTS_MAX: usize = PORT_CLIENTS_MAX;
     const CLIENT_TIMEOUT: Duration = PORT_CLIENT_TIMEOUT;
     const HEADERS: &'static [(&'static str, &'static str)] = shared::HEADERS;
 
+    fn clients_max(&self) -> usize {
+        self.port.node.files.clients
+    }
+
+    fn admits(&self, descriptor: RawFd) -> bool {
+        self.port.node.files.admits(descriptor)
+    }
+
+    fn refuse(&self, refusal: Refusal) -> Response {
+        refused(&refusal)
+    }
+
     fn bodies_bytes_max(&self) -> usize {
-        REGISTRY_BODIES_BYTES_MAX
+        self.bodies_bytes_max
     }
 
     fn handshake(&self) -> Option<Handshake> {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::Request;
 
+use super::files::{IdleLinks, PortFiles, lacks_files};
 use super::limits::{PORT_BROKER_TIMEOUT, PORT_DIALS_MAX, PORT_LINK_IDLE};
 use super::link::{ConnectionPurpose, Link};
 use crate::shared::entrance::Entrance;
@@ -27,6 +28,7 @@ const METADATA_VERSION: i16 = 12;
 pub struct LocalNode {
     pub entrance: Arc<Entrance>,
     pub api: RestApi,
+    pub files: PortFiles,
     /// The threads that connect. Another node may hang, and must not hold up those to this one.
     own_dials: Jobs,
     other_dials: Jobs,
@@ -36,8 +38,16 @@ pub struct LocalNode {
 impl LocalNode {
     pub fn new(entrance: Entrance, api: RestApi) -> LocalNode {
         let jobs = || Jobs::new(PORT_DIALS_MAX, Priority::Usual);
+        let files = PortFiles::new(entrance.facts.shards.len());
         let entrance = Arc::new(entrance);
-        LocalNode { entrance, api, own_dials: jobs(), other_dials: jobs(), first_dials: jobs() }
+        LocalNode {
+            entrance,
+            api,
+            files,
+            own_dials: jobs(),
+            other_dials: jobs(),
+            first_dials: jobs(),
+        }
     }
 
     /// The broker id of this node's first shard.
@@ -79,7 +89,7 @@ pub struct Brokers {
     pub node: Rc<LocalNode>,
     dialer: Arc<Dialer>,
     addresses: RefCell<BTreeMap<i32, Endpoint>>,
-    idle: RefCell<Vec<Link>>,
+    idle: Rc<IdleLinks>,
     /// Whether a broker of this node has refused the login since it was last checked.
     pub is_refused: Cell<bool>,
 }
@@ -87,7 +97,8 @@ pub struct Brokers {
 impl Brokers {
     pub fn new(node: Rc<LocalNode>, login: Login) -> Brokers {
         let dialer = Dialer { entrance: node.entrance.clone(), login, secured: Mutex::default() };
-        let (addresses, idle, is_refused) = Default::default();
+        let (addresses, is_refused) = Default::default();
+        let idle = node.files.new_idle_list();
         Brokers { node, dialer: Arc::new(dialer), addresses, idle, is_refused }
     }
 
@@ -136,9 +147,11 @@ impl Brokers {
         }
     }
 
-    /// Keeps a connection for a later request.
+    /// Keeps a connection for a later request, unless other requests may wait for its file.
     pub fn keep(&self, link: Link) {
-        self.idle.borrow_mut().push(link);
+        if !self.node.files.are_used_up(link.purpose) {
+            self.idle.borrow_mut().push(link);
+        }
     }
 
     /// Closes the connections that weren't used for a while. Returns whether any are left.
@@ -193,9 +206,12 @@ impl Brokers {
         purpose: ConnectionPurpose,
         at: Endpoint,
     ) -> Result<Link, Refusal> {
+        let file = self.node.files.take(purpose).await?;
         let dialer = self.dialer.clone();
         let connection = jobs.run(move || dialer.open(&at)).await??;
-        Link::new(broker, purpose, connection).map_err(|error| Refusal::new(503, error.to_string()))
+        let link = Link::new(broker, purpose, connection, file);
+        let link = link.map_err(|error| Refusal::new(503, error.to_string()))?;
+        self.node.files.admits(link.descriptor()).then_some(link).ok_or_else(lacks_files)
     }
 }
 

@@ -9,12 +9,14 @@
 //! - `browsers`: keeps foreign web sites out, and lets listed ones in
 //! - `logins`: finds the caller of a request, and remembers its login
 //! - `brokers`, `link`: a caller's connections to the brokers
+//! - `files`: how many connections of either kind a port may have
 //! - `responses`: the form of responses and refusals
 //! - `limits`: the limits of all this
 
 pub(crate) mod brokers;
 mod browsers;
 pub(crate) mod entrance;
+mod files;
 pub mod limits;
 pub(crate) mod link;
 mod logins;

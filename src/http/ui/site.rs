@@ -162,7 +162,6 @@ impl WebUi {
 }
 
 impl Site for WebUi {
-    const CLIENTS_MAX: usize = WEB_UI_CLIENTS_MAX;
     const CLIENT_TIMEOUT: Duration = WEB_UI_CLIENT_TIMEOUT;
     const HEADERS: &'static [(&'static str, &'static str)] = &[
         (
@@ -175,6 +174,10 @@ impl Site for WebUi {
         ("referrer-policy", "no-referrer"),
         ("cross-origin-resource-policy", "same-origin"),
     ];
+
+    fn clients_max(&self) -> usize {
+        WEB_UI_CLIENTS_MAX
+    }
 
     fn bodies_bytes_max(&self) -> usize {
         WEB_UI_LARGE_CHANGES_MAX * WEB_UI_CHANGE_BYTES_MAX

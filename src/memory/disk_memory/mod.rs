@@ -46,8 +46,10 @@ const SURPLUS_PAGES_MAX: usize = 128;
 const GAPS_DIVISOR: usize = 8;
 
 thread_local! {
-    static POOL: RefCell<ArenaPool> =
-        const { RefCell::new(ArenaPool { arenas: Vec::new(), reserved: 0, is_gradual: false }) };
+    static POOL: RefCell<ArenaPool> = const {
+        let arenas = Vec::new();
+        RefCell::new(ArenaPool { arenas, reserved: 0, is_gradual: false, last_resort: None })
+    };
 }
 
 /// The arenas of one thread.
@@ -57,6 +59,9 @@ struct ArenaPool {
     reserved: usize,
     /// See [`release_gradually`].
     is_gradual: bool,
+    /// While the journal cache has arenas: an unused mapping, for a buffer that the system refuses
+    /// one. It lasts until the cache has noticed the shortage, and has given way.
+    last_resort: Option<AlignedMemory>,
 }
 
 impl ArenaPool {
@@ -171,7 +176,12 @@ impl ReadyArena {
 
     /// Adds the arena to this thread's pool.
     pub fn add_to_pool(self) {
-        POOL.with_borrow_mut(|pool| pool.arenas.push(Arena::new(self.0, IDLE_LOOKS)));
+        POOL.with_borrow_mut(|pool| {
+            pool.arenas.push(Arena::new(self.0, IDLE_LOOKS));
+            if pool.last_resort.is_none() {
+                pool.last_resort = AlignedMemory::try_huge(ARENA_BYTES);
+            }
+        });
     }
 }
 
@@ -280,7 +290,7 @@ impl DiskBuffer {
             return DiskBuffer::of_its_own(bytes);
         }
         let units = bytes.div_ceil(UNIT_BYTES).max(1);
-        POOL.with_borrow_mut(|ArenaPool { arenas, .. }| {
+        POOL.with_borrow_mut(|ArenaPool { arenas, last_resort, .. }| {
             let take_from = |is_draining: bool| {
                 let mut chosen =
                     arenas.iter().filter(|arena| arena.is_draining.get() == is_draining);
@@ -294,7 +304,8 @@ impl DiskBuffer {
                 buffer.arena.is_draining.set(false);
                 return buffer;
             }
-            let arena = Arena::new(AlignedMemory::huge(ARENA_BYTES), 0);
+            let memory = AlignedMemory::try_huge(ARENA_BYTES).or_else(|| last_resort.take());
+            let arena = Arena::new(memory.expect("the system has no memory"), 0);
             arenas.push(arena.clone());
             arena.take(units, bytes).expect("a new arena holds one buffer of any size")
         })

@@ -96,7 +96,7 @@ impl FreeMemory {
 
 /// The machine's memory, or the address space that the process may use if that is less. 0 if it
 /// can't be read.
-pub(super) fn total_bytes() -> usize {
+pub(crate) fn total_bytes() -> usize {
     let total = host(&text("/proc/meminfo")).map_or(0, |host| host.total);
     process_limits().map(|(limit, _)| limit).fold(total, u64::min) as usize
 }

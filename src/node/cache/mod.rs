@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub use bounds::CacheBounds;
+pub(crate) use free_memory::total_bytes as machine_bytes;
 pub use shard_side::ShardCache;
 
 use crate::mail::{Mailbox, ShardMail};

@@ -9,6 +9,7 @@ use std::num::NonZero;
 use super::byte_size::ByteSize;
 use super::memory::{MIB, MemoryDemand};
 use super::options::RawConfig;
+use super::port_memory::PortMemory;
 use super::{Config, ContainerLimits, CpuPlacement};
 use hutong_protocol::limits::{
     ALLOCATOR_KEPT_BYTES_MAX, COMPACTION_KEY_BYTES, JOURNAL_CACHE_BYTES_DEFAULT,
@@ -51,6 +52,8 @@ impl ContainerLimits {
             shards: 1,
             groups: 1,
             has_bucket: false,
+            has_records_port: false,
+            has_registry_port: false,
             is_alone: true,
             journal_cache: None,
             compaction: None,
@@ -62,6 +65,11 @@ impl ContainerLimits {
     pub(crate) fn allocator_kept_bytes(&self) -> usize {
         let share = self.memory.map_or(usize::MAX, |limit| limit as usize / 32);
         share.min(ALLOCATOR_KEPT_BYTES_MAX)
+    }
+
+    /// The sizes of the pools of the ports for records and for the registry.
+    pub fn port_memory(&self) -> PortMemory {
+        PortMemory::within(self.memory.map_or(usize::MAX, |limit| limit as usize))
     }
 
     /// The number of CPUs that the quota keeps busy. Shards beyond that would be throttled.
@@ -99,6 +107,13 @@ impl Config {
         config
     }
 
+    /// Lets the state that clients store take a quarter of the machine's memory at most.
+    pub(crate) fn fit_machine(&mut self, machine_bytes: usize) {
+        if machine_bytes > 0 {
+            self.memory.state = self.memory.state.min(machine_bytes / 4);
+        }
+    }
+
     /// Whether an option has set the size of the journal cache.
     pub(crate) fn is_journal_cache_given(&self) -> bool {
         self.given.journal_cache.is_some()
@@ -133,6 +148,8 @@ impl Config {
         let demand = MemoryDemand {
             shards: self.shards.into(),
             has_bucket: self.bucket.is_some(),
+            has_records_port: self.rest.as_ref().is_some_and(|port| !port.is_implied),
+            has_registry_port: self.registry.as_ref().is_some_and(|port| !port.is_implied),
             groups,
             is_alone,
             journal_cache,
@@ -152,12 +169,13 @@ impl Config {
         let size = |bytes: usize| ByteSize(bytes as u64);
         Ok(Some(format!(
             "limited to {shown} of memory{}: {shards}, --journal-cache {}, --compaction-memory {}, \
-             {} for sorting older records, and other caches and queues at {} % of their usual \
-             sizes",
+             {} for sorting older records, {} for topics, offsets and other state, and other \
+             caches and queues at {} % of their usual sizes",
             quota.map_or(String::new(), |quota| format!(" and {quota}")),
             size(shares.journal_cache),
             size(shares.compaction),
             size(shares.sizes.settle),
+            size(shares.sizes.state / MIB * MIB),
             shares.percent,
         )))
     }
@@ -169,6 +187,8 @@ fn too_small(limit: ByteSize, demand: &MemoryDemand) -> String {
     let smaller = [
         (", or lower --journal-cache", MemoryDemand { journal_cache: None, ..*demand }),
         (", or lower --compaction-memory", MemoryDemand { compaction: None, ..*demand }),
+        (", or leave out --http", MemoryDemand { has_records_port: false, ..*demand }),
+        (", or leave out --registry", MemoryDemand { has_registry_port: false, ..*demand }),
         (", or lower --shards", MemoryDemand { shards: 1, ..*demand }),
     ];
     let helping = smaller.iter().filter(|(_, demand)| demand.least_limit() < needed);
@@ -190,6 +210,7 @@ fn counted(count: f64, noun: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hutong_protocol::limits::MemorySizes;
 
     /// The settings of a node on eight CPUs.
     fn config(text: &str, memory_mib: Option<u64>, cpus: Option<f64>) -> Config {
@@ -257,12 +278,12 @@ mod tests {
         assert!(small.memory.settle < 32 << 20 && small.memory.settle < larger.memory.settle);
         assert!(small.journal_cache_bytes < larger.journal_cache_bytes);
         assert!(small.settling.compaction_keys < larger.settling.compaction_keys);
-        assert_eq!(small.memory.consumer_groups, 50 << 20);
+        assert_eq!(small.memory.state, 50 << 20);
         assert_eq!(small.memory.fetch_session_partitions, 32_768);
         assert!(small.memory.uncommitted <= small.memory.peer_queue);
         let large = fitted(8192).0;
         let usual = config("", None, None);
-        assert_eq!(large.memory, usual.memory);
+        assert_eq!(large.memory, MemorySizes { state: 2 << 30, ..usual.memory });
         assert_eq!(large.journal_cache_bytes, usual.journal_cache_bytes);
         assert_eq!(large.settling.compaction_keys, usual.settling.compaction_keys);
     }
@@ -288,6 +309,7 @@ mod tests {
             ("dev = true", true, "128MiB"),
             ("shards = 1", false, "MiB"),
             ("shards = 4", true, "MiB, or lower --shards"),
+            ("shards = 1\nregistry = '127.0.0.1:8081'", true, "MiB, or leave out --registry"),
             ("shards = 1\njournal-cache = '1GiB'", true, "MiB, or lower --journal-cache"),
             ("shards = 1\ncompaction-memory = '1GiB'", true, "MiB, or lower --compaction-memory"),
         ] {

@@ -1,13 +1,18 @@
 //! Divides a memory limit among the caches, queues and jobs of a node.
 //!
-//! Ordinary load can fill the caches, queues and jobs. So all of them shrink to the same percentage
-//! of their usual sizes, until they fit into three quarters of the limit together. The last quarter
-//! is for the things that grow with use: partitions, connections, the kernel's socket buffers, and
-//! gaps in the heap. The limits that only unusual load reaches are each set to that quarter.
+//! The limit has four parts:
+//!
+//! - The ports for records and for the registry get theirs first, if the node has them.
+//! - Ordinary load can fill the caches, queues and jobs. So all of them shrink to the same
+//!   percentage of their usual sizes, until they fit into five eighths together with the ports.
+//! - The state that clients store gets a quarter. If the smallest sizes take more than their part,
+//!   it gets less, but at least an eighth.
+//! - The last eighth is for connections, the kernel's socket buffers, and gaps in the heap.
 //!
 //! If the usual sizes leave some of the limit, the journal cache takes most of that for its older
 //! entries (`cache/bounds`).
 
+use super::port_memory::PortMemory;
 use hutong_protocol::limits::{
     COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, FETCHED_PARTITION_BYTES, GROUPS_MAX,
     JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, PACKS_IN_FLIGHT_MAX, PARTITIONS_FRAME_BYTES_MAX,
@@ -35,6 +40,10 @@ pub(super) struct MemoryDemand {
     pub groups: usize,
     pub is_alone: bool,
     pub has_bucket: bool,
+    /// Whether the node has the port for records, and that of the registry. Those of `--dev` don't
+    /// count, since most such nodes never use them.
+    pub has_records_port: bool,
+    pub has_registry_port: bool,
     /// The sizes of the journal cache and of compaction's memory, if options have set them.
     pub journal_cache: Option<usize>,
     pub compaction: Option<usize>,
@@ -52,15 +61,15 @@ pub(super) struct MemoryShares {
 impl MemoryDemand {
     /// The largest sizes that fit into a limit, or else the smallest ones.
     pub fn within(&self, limit: usize) -> MemoryShares {
-        let fits = |percent: &usize| self.limit_for(&self.shares(*percent)) <= limit;
+        let for_work = self.work_bytes_max(limit);
+        let fits = |percent: &usize| self.work_bytes(&self.shares(*percent)) <= for_work;
         let mut shares = self.shares((1..=100).rev().find(fits).unwrap_or(0));
+        let taken = self.work_bytes(&shares) + self.port_bytes(limit);
         let sizes = &mut shares.sizes;
-        let of_group = (limit / 4 / self.groups).max(4 * MIB);
+        sizes.state = (limit - limit / 8).saturating_sub(taken).clamp(limit / 8, limit / 4);
         // A leader keeps no more uncommitted bytes than a follower with the same memory limit can
         // queue. The follower would drop the excess, and the leader would have to send it again.
-        sizes.uncommitted = of_group.min(sizes.peer_queue);
-        sizes.consumer_groups = sizes.consumer_groups.min(of_group);
-        sizes.staged_offsets = sizes.staged_offsets.min(of_group);
+        sizes.uncommitted = (limit / 4 / self.groups).max(4 * MIB).min(sizes.peer_queue);
         // The fetch request with the most partitions must still be able to wait as a long poll.
         let widest = PARTITIONS_FRAME_BYTES_MAX / FETCHED_PARTITION_BYTES;
         sizes.long_poll_partitions = (limit / 4 / self.shards / LONG_POLL_PARTITION_BYTES)
@@ -72,22 +81,37 @@ impl MemoryDemand {
     }
 
     /// How much of a limit is left when the node has these sizes. Nothing is left if they had to
-    /// shrink.
+    /// shrink. The budget for state counts as left, since the cache gives way when state grows.
     pub fn spare(&self, shares: &MemoryShares, limit: usize) -> usize {
-        if shares.percent < 100 { 0 } else { limit - self.limit_for(shares) }
+        if shares.percent < 100 { 0 } else { limit - self.work_bytes(shares).div_ceil(3) * 4 }
     }
 
     /// How many groups a node of a cluster can hold with these sizes. The groups for which the
     /// sizes were chosen always fit.
     pub fn groups_within(&self, shares: &MemoryShares, limit: usize) -> u16 {
-        let with = |groups| MemoryDemand { groups, is_alone: false, ..*self }.limit_for(shares);
-        let more = (self.groups + 1..=GROUPS_MAX as usize).take_while(|all| with(*all) <= limit);
+        let for_work = self.work_bytes_max(limit);
+        let with = |groups| MemoryDemand { groups, is_alone: false, ..*self }.work_bytes(shares);
+        let more = (self.groups + 1..=GROUPS_MAX as usize).take_while(|all| with(*all) <= for_work);
         more.last().unwrap_or(self.groups) as u16
     }
 
-    /// The smallest limit into which the node fits.
+    /// The smallest limit into which the node fits. The state only gets an eighth of it.
     pub(crate) fn least_limit(&self) -> usize {
-        self.limit_for(&self.shares(0)).next_multiple_of(MIB)
+        let work = self.work_bytes(&self.shares(0));
+        let mut limits = (work.div_ceil(MIB)..).map(|mib| mib * MIB);
+        let fits = |limit: &usize| work + self.port_bytes(*limit) <= limit / 4 * 3;
+        limits.find(fits).expect("the ports take less than three quarters of a large limit")
+    }
+
+    /// The part of a limit that is for caches, queues and jobs.
+    fn work_bytes_max(&self, limit: usize) -> usize {
+        (limit / 8 * 5).saturating_sub(self.port_bytes(limit))
+    }
+
+    fn port_bytes(&self, limit: usize) -> usize {
+        let ports = PortMemory::within(limit);
+        usize::from(self.has_records_port) * ports.for_records()
+            + usize::from(self.has_registry_port) * ports.for_registry()
     }
 
     fn shares(&self, percent: usize) -> MemoryShares {
@@ -128,8 +152,8 @@ impl MemoryDemand {
         }
     }
 
-    /// The limit that the node needs with these sizes.
-    fn limit_for(&self, shares: &MemoryShares) -> usize {
+    /// The memory of the program, and of its caches, queues and jobs with these sizes.
+    fn work_bytes(&self, shares: &MemoryShares) -> usize {
         let sizes = &shares.sizes;
         // Besides its journal cache, a shard keeps chunks that it has read for lagging consumers,
         // up to the same size. Its cache of dense files counts twice, since as many bytes may be in
@@ -153,6 +177,6 @@ impl MemoryDemand {
             jobs += PACKS_IN_FLIGHT_MAX * sizes.packs.pack + 2 * sizes.packs.pack_max();
             of_shard += sizes.packs.cache + sizes.packs.pack_max();
         }
-        (NODE_BYTES + jobs + self.shards * of_shard + self.groups * of_group).div_ceil(3) * 4
+        NODE_BYTES + jobs + self.shards * of_shard + self.groups * of_group
     }
 }

@@ -24,6 +24,7 @@
 //! - `cgroups`: reads the limits of the node's container
 //! - `fit`: applies the container's limits to the settings that no option has set
 //! - `memory`: divides a memory limit among caches, queues and jobs
+//! - `port_memory`: the part of that limit for the ports for records and for the registry
 //! - `new_cluster`: the default number of Raft groups and segment size of a new data directory
 
 use std::net::SocketAddr;
@@ -61,6 +62,7 @@ mod new_cluster;
 mod options;
 mod page;
 pub mod peers;
+pub mod port_memory;
 mod presets;
 mod reach;
 mod rest;

@@ -1,4 +1,5 @@
-//! Measures at the start which of the two durable ways to write is faster on this disk.
+//! Checks at the start that the disk takes direct writes, and measures which of the two durable
+//! ways to write is faster on it.
 
 use std::fs;
 use std::io;
@@ -11,7 +12,9 @@ use nix::libc;
 use super::journal_files::Durability;
 use crate::config::JournalSync;
 use crate::os::aligned::{AlignedMemory, open_direct};
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
+const SCRATCH_NAME: &str = "probe.tmp";
 /// The size of the test file. It is written once before the test, as segments are.
 const SCRATCH_BYTES: usize = 1 << 20;
 /// The size of a small entry.
@@ -29,13 +32,34 @@ struct ProbeRound {
     fdatasync: Duration,
 }
 
+/// What to do about a disk on which direct writes fail.
+pub const BLOCKS_ADVICE: &str = "Hutong writes past the page cache in units of 4096 bytes: use \
+                                 ext4 or XFS on a disk whose blocks are not larger";
+
+/// Tries a direct write of the smallest size.
+///
+/// # Errors
+/// If the disk refuses that size. Other failures are left to the code that knows their cure.
+pub fn check_block_size(data_dir: &Path) -> anyhow::Result<()> {
+    let path = data_dir.join(SCRATCH_NAME);
+    let block = AlignedMemory::zeroed(ENTRY_ALIGN_BYTES);
+    let written = open_direct(&path, true, 0).and_then(|file| file.write_all_at(block.bytes(), 0));
+    let _ = fs::remove_file(&path);
+    match written {
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
+            anyhow::bail!("can't write to {}: {error}. {BLOCKS_ADVICE}", data_dir.display())
+        }
+        _ => Ok(()),
+    }
+}
+
 /// The way that the configuration demands, or else the faster one, with a line for the log.
 pub fn choose(asked: JournalSync, data_dir: &Path) -> (Durability, String) {
     let (durability, why) = match asked {
         JournalSync::Dsync => (Durability::Dsync, "as --journal-sync asks".into()),
         JournalSync::Fdatasync => (Durability::Fdatasync, "as --journal-sync asks".into()),
         JournalSync::Auto => {
-            let path = data_dir.join("probe.tmp");
+            let path = data_dir.join(SCRATCH_NAME);
             let probed = probe(&path);
             let _ = fs::remove_file(&path);
             match probed {

@@ -87,6 +87,7 @@ pub(crate) async fn receive_mail(io: Rc<ShardIo>, mut mail: channel::Receiver<Sh
                 input
             }
             ShardMail::Cache(grant) => Input::CacheLimit(io.cache.borrow_mut().accept(*grant)),
+            ShardMail::LimitUses(uses) => Input::LimitUses(uses),
             ShardMail::Shutdown => {
                 io.stop_accepting();
                 Input::Shutdown

@@ -304,7 +304,8 @@ impl ShardIo {
                     let _ = reply.try_send(shard.surroundings());
                 }
                 ShardQuestion::WriteRules(topic, reply) => {
-                    let _ = reply.try_send(WriteRules::of(shard.catalog(), &topic));
+                    let rules = WriteRules::of(shard.catalog(), &topic, shard.clock_ahead_ms());
+                    let _ = reply.try_send(rules);
                 }
                 ShardQuestion::Queues(from, wallclock, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.queues(from, wallclock));

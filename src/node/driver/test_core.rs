@@ -258,6 +258,7 @@ impl Core for EchoCore {
             | Input::DirectoryMarked { .. }
             | Input::DiskMeasured { .. }
             | Input::CacheLimit(_)
+            | Input::LimitUses(_)
             | Input::Bucket(_)
             | Input::Schemas(_)
             | Input::FilesRead { .. } => {}

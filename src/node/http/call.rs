@@ -1,6 +1,7 @@
 //! A request that is being answered: its body, and the state of its connection.
 
 use std::cell::Cell;
+use std::os::fd::{AsRawFd, RawFd};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,6 +10,8 @@ use hyper::body::{Body, Incoming};
 use tokio::time::Instant;
 
 use super::message::{ConnectionEnds, Response};
+use super::stop::StopNotice;
+use crate::os::host;
 use hutong_protocol::limits::HTTP_REQUEST_BYTES_MAX;
 
 /// Why a request isn't carried out, as a status of HTTP and a sentence.
@@ -42,13 +45,34 @@ pub(super) struct HttpClient {
     pub is_at_work: Cell<bool>,
     /// How many bytes the site has left for large bodies.
     room: Rc<Cell<usize>>,
+    socket: RawFd,
+    pub stop: StopNotice,
 }
 
 impl HttpClient {
-    pub fn new(route: ConnectionEnds, timeout: Duration, room: Rc<Cell<usize>>) -> HttpClient {
+    pub fn new(
+        socket: &impl AsRawFd,
+        route: ConnectionEnds,
+        timeout: Duration,
+        room: Rc<Cell<usize>>,
+        stop: StopNotice,
+    ) -> HttpClient {
         let connected = Instant::now();
-        let deadline = Cell::new(connected + timeout);
-        HttpClient { route, connected, timeout, deadline, is_at_work: Cell::new(false), room }
+        HttpClient {
+            route,
+            connected,
+            timeout,
+            deadline: Cell::new(connected + timeout),
+            is_at_work: Cell::new(false),
+            room,
+            socket: socket.as_raw_fd(),
+            stop,
+        }
+    }
+
+    /// When the client has connected, or a request has last got to its next step.
+    pub fn last_active(&self) -> Instant {
+        self.deadline.get() - self.timeout
     }
 
     /// Begins the next step of a request.
@@ -78,6 +102,17 @@ impl Call {
     /// Keeps the connection from being closed to make room for another, until the response is made.
     pub fn begin_work(&self) {
         self.client.is_at_work.set(true);
+    }
+
+    /// Whether the client has closed its connection, or its own side of it. The server doesn't
+    /// notice that by itself, since such a client may still want its response.
+    pub fn has_hung_up(&self) -> bool {
+        host::has_peer_closed(self.client.socket)
+    }
+
+    /// Waits until the node stops. A request that only waits should be answered then.
+    pub async fn stopping(&self) {
+        self.client.stop.given().await;
     }
 
     /// Whether the body may be larger than those that every site takes.

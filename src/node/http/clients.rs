@@ -3,17 +3,21 @@
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, ErrorKind};
+use std::iter::from_fn;
+use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::net::TcpListener;
+use futures_lite::future::or;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::sleep;
 
 use super::call::HttpClient;
 use super::message::ConnectionEnds;
-use super::{SHORTAGE_PAUSE, Site, connection};
+use super::{SHORTAGE_PAUSE, Site, StopNotice, connection};
 
 /// How often a site drops cached data that is no longer used.
 const TIDY_PERIOD: Duration = Duration::from_secs(5);
@@ -27,31 +31,50 @@ struct SiteConnections {
     has_accepted: Notify,
 }
 
-/// Serves the clients of a port for ever.
-pub(super) async fn accept<S: Site>(listener: TcpListener, site: S) {
+/// Serves the clients of a port until the order to stop, and then those that have connected.
+pub(super) async fn accept<S: Site>(listener: TcpListener, site: S, stop: StopNotice) {
     let site = Rc::new(site);
     let clients = Rc::new(SiteConnections::default());
     let room = Rc::new(Cell::new(site.bodies_bytes_max()));
     spawn_local(tidy(site.clone(), clients.clone()));
-    loop {
-        let accepted: io::Result<_> = listener.accept().await;
-        let (socket, from) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) if error.kind() == ErrorKind::ConnectionAborted => continue,
-            Err(error) => {
-                tracing::warn!("can't take an HTTP client: {error}");
-                sleep(SHORTAGE_PAUSE).await;
-                continue;
-            }
-        };
-        let Ok(to) = socket.set_nodelay(true).and(socket.local_addr()) else { continue };
-        clients.make_room(S::CLIENTS_MAX).await;
+    let serve = |socket: TcpStream, from: SocketAddr| {
+        let Ok(to) = socket.set_nodelay(true).and(socket.local_addr()) else { return };
         let route =
             ConnectionEnds { client: from.ip().to_canonical(), server: to.ip().to_canonical() };
-        let client = Rc::new(HttpClient::new(route, S::CLIENT_TIMEOUT, room.clone()));
+        let client = HttpClient::new(&socket, route, S::CLIENT_TIMEOUT, room.clone(), stop.clone());
+        let client = Rc::new(client);
         let task = spawn_local(connection::serve(site.clone(), socket, client.clone()));
         clients.all.borrow_mut().push((client, task));
         clients.has_accepted.notify_one();
+    };
+    let accept_all = async {
+        while !stop.is_given() {
+            let accepted: io::Result<_> = listener.accept().await;
+            match accepted {
+                Ok((socket, _)) if !site.admits(socket.as_raw_fd()) => _ = clients.close_oldest(),
+                Ok((socket, from)) => {
+                    or(clients.make_room(site.clients_max()), stop.given()).await;
+                    serve(socket, from);
+                }
+                Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
+                Err(error) => {
+                    tracing::warn!("can't take an HTTP client: {error}");
+                    sleep(SHORTAGE_PAUSE).await;
+                }
+            }
+        }
+    };
+    or(accept_all, stop.given()).await;
+    // Closing the port resets the connections in its backlog, whose requests may have arrived.
+    if let Ok(listener) = listener.into_std() {
+        for (socket, from) in from_fn(|| listener.accept().ok()).take(site.clients_max()) {
+            let _ = (socket.set_nonblocking(true))
+                .and_then(|()| TcpStream::from_std(socket))
+                .map(|socket| serve(socket, from));
+        }
+    }
+    for (_, task) in clients.all.take() {
+        let _ = task.await;
     }
 }
 

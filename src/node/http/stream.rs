@@ -1,6 +1,7 @@
 //! A socket of tokio, in plain text or with TLS.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -57,6 +58,11 @@ impl HttpStream {
         let (socket, session) = stream.into_parts();
         socket.set_nonblocking(true)?;
         Ok(HttpStream { socket: TcpStream::from_std(socket)?, session })
+    }
+
+    /// The socket's file descriptor.
+    pub fn descriptor(&self) -> RawFd {
+        self.socket.as_raw_fd()
     }
 
     pub(super) fn is_tls(&self) -> bool {

@@ -12,6 +12,7 @@ use crate::bucket::link::NodeBucket;
 use crate::disk::budget::DiskUser;
 use crate::mail::ShardReport;
 use crate::os::{logging, process};
+use hutong_core::shard::boundary::limit_use::{FilledLimit, LimitUse};
 use hutong_core::shard::counters::DiskReader;
 use hutong_core::shard::report::numbers::{
     ErrorCount, GroupNumbers, ShardNumbers, TransactionNumbers,
@@ -166,8 +167,19 @@ pub fn page(
             of_transactions(&mut page, [&shard, &group.0.to_string()], numbers);
         }
     }
+    limits(&mut page, reports);
     consumer_groups(&mut page, consumers);
     page
+}
+
+fn limits(page: &mut Page, reports: &[Option<Box<ShardReport>>]) {
+    let uses = || reports.iter().flatten().flat_map(|report| &report.core.limit_uses);
+    for limit in FilledLimit::ALL {
+        let percents = uses().filter(|used| used.limit == *limit).map(LimitUse::percent);
+        if let Some(percent) = percents.max() {
+            page.number(families::LIMIT_USED, [limit.name()], percent as f64 / 100.0);
+        }
+    }
 }
 
 fn consumer_groups(page: &mut Page, consumers: &ConsumerGroups) {

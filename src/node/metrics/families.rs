@@ -75,6 +75,8 @@ families! {
         "Reads and writes, counted as one for each 256 KiB."
     DISK_LIMITED "hutong_disk_limited_seconds_total" Counter ["limit"]
         "Time in which the disk was at its limit of `bytes`, or of `operations`."
+    LIMIT_USED "hutong_limit_used_ratio" Gauge ["limit"]
+        "The used share of a limit that clients fill over time, at the fullest shard or Raft group."
     RACK_RISK "hutong_rack_groups_at_risk" Gauge ["rack"]
         "Raft groups that would have no majority after the loss of this rack."
 

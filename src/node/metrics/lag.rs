@@ -234,12 +234,13 @@ impl ConsumerGroups {
 }
 
 /// The consumer groups whose partitions get no separate lines. These are the groups that don't fit
-/// besides those before them. All other groups are reported completely, so that their sums are
-/// right.
+/// besides those before them. Groups with members come first, since only they can be stuck. All
+/// other groups are reported completely, so that their sums are right.
 fn omit(groups: &BTreeMap<&str, ConsumerGroupLag>) -> BTreeSet<String> {
     let mut room = METRICS_OFFSETS_MAX;
     let mut omitted = BTreeSet::new();
-    for (id, group) in groups {
+    let with = |has_members| groups.iter().filter(move |(_, it)| (it.members > 0) == has_members);
+    for (id, group) in with(true).chain(with(false)) {
         match room.checked_sub(group.partitions) {
             Some(left) => room = left,
             None => {
@@ -298,6 +299,15 @@ mod tests {
             ]
         );
         assert_eq!((told.omitted, told.unknown), (wide, 0));
+    }
+
+    #[test]
+    fn groups_without_members_take_no_series_from_a_running_one() {
+        let most = METRICS_OFFSETS_MAX as u32;
+        let ends: LagEnds = (0..most).map(|key| (PartitionKey(key), ends(0, 10))).collect();
+        let dead = ConsumerGroupOffsets { members: 0, ..reader("dead", 0..most) };
+        let told = ConsumerGroups::of(&[part(vec![dead, reader("running", 0..2)])], &ends);
+        assert_eq!(Vec::from_iter(told.groups.iter().map(|group| group.each.len())), [0, 2]);
     }
 
     #[test]

@@ -158,8 +158,11 @@ impl MetricsSource {
 }
 
 impl Site for Port {
-    const CLIENTS_MAX: usize = METRICS_CLIENTS_MAX;
     const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+    fn clients_max(&self) -> usize {
+        METRICS_CLIENTS_MAX
+    }
 
     async fn answer(&self, request: Request, call: Call) -> Response {
         if request.method != "GET" {

@@ -12,7 +12,7 @@ fn asked(shards: Vec<Mailbox>) -> Arc<MetricsSource> {
     let data_dir = std::env::temp_dir();
     let security = NodeSecurity::default();
     let disk = Arc::default();
-    let schemas = Schemas::new(shards.clone());
+    let schemas = Schemas::new(shards.clone(), usize::MAX);
     let facts = NodeFacts { node: 7, data_dir, shards, security, disk, bucket: None, schemas };
     let scraped = Scraped {
         consumers: LastSeen::default(),

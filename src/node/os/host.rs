@@ -23,6 +23,8 @@ const KEPT_BLOCK_BYTES: usize = 32 << 20;
 /// largest block in a heap. The objects for the bucket pass through about ten threads, and each
 /// has its own heap. With a higher limit, each heap would keep its thread's peak.
 const KEPT_BYTES_WITH_BUCKET: usize = 2 << 20;
+/// Under `ulimit -v`, the allocator gets one heap for so much address space.
+const ADDRESS_SPACE_PER_HEAP: u64 = 1 << 30;
 /// The nanoseconds that are added to the time slice of a thread of low priority, so that a shard
 /// with the normal slice preempts that thread. Any amount above zero has this effect.
 const SLICE_BEYOND_NANOS: u64 = 100_000;
@@ -41,7 +43,7 @@ pub fn raise_open_files() {
 /// The first file descriptor that clients may not use, for a node with this many shards. The kernel
 /// always gives the lowest free one, so its number shows how many are in use. The higher ones
 /// are reserved for journals and other nodes, without which the node couldn't continue.
-pub(crate) fn descriptors_for_clients(shards: usize) -> RawFd {
+pub fn descriptors_for_clients(shards: usize) -> RawFd {
     let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
     leave_descriptors(limit, shards as u64)
 }
@@ -49,6 +51,13 @@ pub(crate) fn descriptors_for_clients(shards: usize) -> RawFd {
 fn leave_descriptors(limit: u64, shards: u64) -> RawFd {
     let own = DESCRIPTORS_OF_NODE + shards * DESCRIPTORS_OF_SHARD;
     RawFd::try_from(limit - own.min(limit / 2)).unwrap_or(RawFd::MAX)
+}
+
+/// Whether the other end of a socket has stopped sending for good, even if bytes are still unread.
+pub(crate) fn has_peer_closed(socket: RawFd) -> bool {
+    let mut asked = libc::pollfd { fd: socket, events: libc::POLLRDHUP, revents: 0 };
+    // SAFETY: the kernel writes only to this one `pollfd`, and changes nothing about the socket.
+    unsafe { libc::poll(&raw mut asked, 1, 0) > 0 }
 }
 
 /// Makes the calling thread run only on this CPU.
@@ -129,6 +138,18 @@ pub(crate) fn keep_freed_memory(bytes: usize, has_bucket: bool) {
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, KEPT_BLOCK_BYTES.min(bytes) as i32);
         libc::mallopt(libc::M_TRIM_THRESHOLD, bytes as i32);
+    }
+}
+
+/// Under `ulimit -v`, lets threads share the allocator's heaps. Otherwise each new thread would map
+/// a heap of its own, which takes 64 MiB of address space however little of it is used.
+pub(crate) fn fit_heaps_to_address_space() {
+    if let Ok((limit, _)) = getrlimit(Resource::RLIMIT_AS)
+        && limit != libc::RLIM_INFINITY
+    {
+        let heaps = (limit / ADDRESS_SPACE_PER_HEAP).clamp(1, i32::MAX as u64);
+        // SAFETY: mallopt changes a number of the allocator; no other thread runs yet.
+        unsafe { libc::mallopt(libc::M_ARENA_MAX, heaps as i32) };
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::checkers::CheckJob;
 use super::link::unavailable;
+use super::room::RoomChecks;
 use super::{Failure, Ownership, Schemas, TIMEOUT, View};
 use hutong_core::shard::boundary::schemas::{LogAnswer, LogPart, LogRequest, RegistryTopic};
 use hutong_protocol::kafka::record_batch;
@@ -42,10 +43,11 @@ fn follow(schemas: Schemas) {
     let queue = &schemas.0.waiters.receiver;
     let mut has_failed = false;
     let mut waiters = Vec::new();
+    let mut room = RoomChecks::default();
     loop {
         // Those who come later need a later read index check.
         waiters.extend(queue.drain());
-        let result = catch_up(&schemas);
+        let result = catch_up(&schemas, &mut room);
         match &result {
             Err(why) if !has_failed => tracing::warn!("the schemas here may be behind: {why}"),
             Ok(()) if has_failed => tracing::info!("the schemas here are current again"),
@@ -68,7 +70,7 @@ fn follow(schemas: Schemas) {
 }
 
 /// Reads up to an end that a read index check has confirmed.
-fn catch_up(schemas: &Schemas) -> Result<(), Failure> {
+fn catch_up(schemas: &Schemas, room: &mut RoomChecks) -> Result<(), Failure> {
     let link = &schemas.0.link;
     let view = schemas.view();
     let mut until = Instant::now() + TIMEOUT;
@@ -88,6 +90,7 @@ fn catch_up(schemas: &Schemas) -> Result<(), Failure> {
             LogAnswer::Read(part) if part.next > from || part.next == part.end => {
                 apply(registry, &part)?;
                 if part.next == part.end {
+                    room.check(schemas, registry, *is_new);
                     *schemas.lock_view() = View::of(registry.clone(), part.topic);
                     return Ok(());
                 }

@@ -76,7 +76,8 @@ pub(super) fn pause_after(answer: LogAnswer, until: Instant) -> Result<(), Failu
         LogAnswer::Refused(why) => return Err(Failure::Refused(why)),
         LogAnswer::NoSpace => {
             return Err(Failure::NoSpace(format!(
-                "the disk of the node that leads topic {SCHEMAS_TOPIC} is full: free some space"
+                "topic {SCHEMAS_TOPIC} can't be written, since a node's disk is full: free some \
+                 space. 'hutong cluster status' names the node"
             )));
         }
         LogAnswer::Retry(why) => why,

@@ -9,6 +9,7 @@
 //! - `follower`: the thread that reads the topic
 //! - `writer`: creates the topic, and appends to it
 //! - `lineage`: tells when ids may have been lost, so that some must be skipped
+//! - `room`: the memory of the registry, and the warnings about its limits
 //! - `checkers`: the threads that check batches
 //! - `verdict`: the check of one batch
 //! - `shard_side`: carries all that between a shard and these threads
@@ -34,6 +35,7 @@ mod checkers;
 mod follower;
 mod lineage;
 mod link;
+mod room;
 mod shard_side;
 mod verdict;
 mod writer;
@@ -60,6 +62,8 @@ struct SchemasState {
     /// Whether the follower's last attempt has reached the end of the topic.
     is_current: AtomicBool,
     checkers: Checkers,
+    /// The memory for parsed schemas.
+    parsed_bytes: usize,
 }
 
 /// Both ends of a queue, whose threads start later.
@@ -146,8 +150,9 @@ impl View {
 }
 
 impl Schemas {
-    /// The handle of a node with these shards. It starts no thread.
-    pub fn new(shards: Vec<Mailbox>) -> Schemas {
+    /// The handle of a node with these shards, and so much memory for parsed schemas. It starts no
+    /// thread.
+    pub fn new(shards: Vec<Mailbox>, parsed_bytes: usize) -> Schemas {
         Schemas(Arc::new(SchemasState {
             link: ShardMailboxes::new(shards),
             view: Mutex::default(),
@@ -155,6 +160,7 @@ impl Schemas {
             followers: AtomicUsize::new(0),
             is_current: AtomicBool::new(false),
             checkers: Checkers::default(),
+            parsed_bytes,
         }))
     }
 

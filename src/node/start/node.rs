@@ -35,6 +35,7 @@ use crate::disk::{disk_room, sync_probe};
 use crate::driver::mesh::receive_mail;
 use crate::driver::shard_io::ShardIo;
 use crate::driver::{Milestone, drive};
+use crate::http::{StopNotice, StopOrder};
 use crate::mail::{Mailbox, ShardMail};
 use crate::metrics::{self, NodeFacts};
 use crate::net::listener::{BoundSockets, accept_clients, bind_all};
@@ -54,7 +55,10 @@ use hutong_protocol::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX};
 use hutong_protocol::model::ids::{ListenerId, NodeId, ShardId, shard_of_group};
 use hutong_protocol::security::names::Protocol;
 
-/// How long the shards may take after a signal until everything is on disk.
+/// How long the HTTP ports may take after a signal, and how often the main thread looks at them.
+const PORTS_TIMEOUT: Duration = Duration::from_secs(3);
+const PORTS_PAUSE: Duration = Duration::from_millis(1);
+/// How long the shards may take after that until everything is on disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many segments a busy journal has on top of its part of `--journal-bytes`: the one being
@@ -106,6 +110,8 @@ pub struct Started {
     pub rest: Option<TcpListener>,
     /// The port of the schema registry, if the node has one.
     pub registry: Option<TcpListener>,
+    /// Tells the HTTP ports that the node stops.
+    pub stop: StopNotice,
 }
 
 /// Runs a node until it is told to stop. `beside` may start threads that run beside it.
@@ -117,6 +123,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let signals = block_signals()?;
     logging::end_process_on_panic();
     host::keep_freed_memory(asked.limits.allocator_kept_bytes(), asked.bucket.is_some());
+    host::fit_heaps_to_address_space();
     logging::start_thread().context("can't start the thread for the log")?;
     host::raise_open_files();
     choose_io(asked.io)?;
@@ -172,6 +179,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let metrics = config.metrics.map(metrics::bind).transpose()?;
     let rest = config.rest.as_ref().map_or(Ok(None), bind_rest)?;
     let registry = config.registry.as_ref().map_or(Ok(None), bind_rest)?;
+    sync_probe::check_block_size(dir.path())?;
     let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
     tracing::info!("records are flushed to the disk {how}");
     tell_of_peers(config, dir);
@@ -186,8 +194,9 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
         metrics::start(listener, facts.clone())?;
         tracing::info!("metrics at http://{address}/metrics");
     }
-    beside(Started { facts, bound, rest, registry });
-    let ended = wait(config, &inbox, &mailboxes, first, running);
+    let (ports, stop) = StopOrder::new();
+    beside(Started { facts, bound, rest, registry, stop });
+    let ended = wait(config, &inbox, &mailboxes, first, running, ports);
     security.helpers.flush();
     ended
 }
@@ -215,6 +224,7 @@ fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
         Ok(None) => {}
         Err(warning) => tracing::warn!("{warning}"),
     }
+    config.fit_machine(cache::machine_bytes());
     if !config.memory.has_huge_pages {
         host::refuse_huge_pages();
     }
@@ -358,7 +368,7 @@ fn start_shards(
     let clock = Clock::start();
     let (mailboxes, mails): (Vec<_>, Vec<_>) =
         (0..config.shards).map(|_| channel::unbounded()).unzip();
-    let schemas = Schemas::new(mailboxes.clone());
+    let schemas = Schemas::new(mailboxes.clone(), config.limits.port_memory().parsed_schemas);
     let bounds = CacheBounds::of(config);
     if let Some(line) = bounds.describe(config) {
         tracing::info!("{line}");
@@ -486,6 +496,7 @@ fn shard_config(
     endpoints: Endpoints,
     access: AccessConfig,
 ) -> Result<ShardConfig> {
+    let shards = usize::from(config.shards);
     let known = dir.known_nodes().unwrap_or_default();
     let first = endpoints.first();
     let own = Peer { node: config.node_id, host: first.host.clone(), port: first.port };
@@ -525,6 +536,8 @@ fn shard_config(
         default_partitions: config.default_partitions,
         initial_rebalance_delay_ms: config.initial_rebalance_delay_ms,
         connections_max_idle: config.connections_max_idle,
+        connections_max: (config.connections_max as usize)
+            .min(host::descriptors_for_clients(shards) as usize / shards),
         seed: u64::from_ne_bytes(random()?),
         release: program::release(),
         formed_level: dir.facts().formed_level(),
@@ -549,15 +562,30 @@ fn wait(
     mailboxes: &[Mailbox],
     first: SocketAddr,
     until_stop: flume::Sender<Infallible>,
+    ports: StopOrder,
 ) -> Result<()> {
     let mut until_stop = Some(until_stop);
     let mut ready = 0;
     let mut running = mailboxes.len();
+    let mut signalled: Option<Instant> = None;
     let mut stop_by: Option<Instant> = None;
     while running > 0 {
-        let event = match stop_by {
-            None => inbox.recv().map_err(|_| anyhow!("all threads are gone"))?,
-            Some(by) => match inbox.recv_deadline(by) {
+        // The ports need the shards to finish the writes that they have received.
+        let are_ports_done = |at: Instant| ports.is_carried_out() || at.elapsed() >= PORTS_TIMEOUT;
+        if stop_by.is_none() && signalled.is_some_and(are_ports_done) {
+            stop_by = Some(Instant::now() + STOP_TIMEOUT);
+            drop(until_stop.take());
+            for mailbox in mailboxes {
+                let _ = mailbox.unbounded_send(ShardMail::Shutdown);
+            }
+        }
+        let event = match (stop_by, signalled) {
+            (None, None) => inbox.recv().map_err(|_| anyhow!("all threads are gone"))?,
+            (None, Some(_)) => match inbox.recv_timeout(PORTS_PAUSE) {
+                Ok(event) => event,
+                Err(_) => continue,
+            },
+            (Some(by), _) => match inbox.recv_deadline(by) {
                 Ok(event) => event,
                 Err(_) => bail!(
                     "{running} of {} shards were not done within {STOP_TIMEOUT:?}; what was \
@@ -580,19 +608,16 @@ fn wait(
                 second_cluster::note(&config.data_dir, &reason);
                 bail!("shard {shard}: {reason}");
             }
-            MainEvent::Signal(signal) if stop_by.is_some() => {
+            MainEvent::Signal(signal) if signalled.is_some() => {
                 // Some supervisors send the signal twice, to the process and to its process group.
-                if stop_by.is_some_and(|by| Instant::now() + STOP_TIMEOUT > by + SIGNAL_PAUSE) {
+                if signalled.is_some_and(|at| at.elapsed() > SIGNAL_PAUSE) {
                     bail!("{signal} again: stopped at once");
                 }
             }
             MainEvent::Signal(signal) => {
                 tracing::info!("{signal}: stopping");
-                stop_by = Some(Instant::now() + STOP_TIMEOUT);
-                drop(until_stop.take());
-                for mailbox in mailboxes {
-                    let _ = mailbox.unbounded_send(ShardMail::Shutdown);
-                }
+                signalled = Some(Instant::now());
+                ports.give();
             }
         }
     }

@@ -12,9 +12,8 @@ use flate2::bufread::GzDecoder;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, get_error_name};
 
-use super::record_batch::{CODEC_NONE, CODEC_ZSTD};
+use super::record_batch::{CODEC_GZIP, CODEC_NONE, CODEC_ZSTD};
 
-const CODEC_GZIP: u8 = 1;
 const CODEC_SNAPPY: u8 = 2;
 pub(super) const CODEC_LZ4: u8 = 3;
 

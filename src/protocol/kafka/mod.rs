@@ -34,6 +34,7 @@
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
 //! - `share`, `share_offsets`: the messages of share groups that are written by hand
+//! - `idle_groups`: the tagged field that tells for how long a group has been idle
 //! - `job_fields`: the tagged fields by which commands list jobs, and find dead letters
 //! - `queue_headers`: the headers of records that mean something to a queue
 //! - `slice`: makes a small batch of some records of a large one
@@ -56,6 +57,7 @@ pub mod error_code;
 pub mod fetch;
 pub mod frame;
 pub mod header;
+pub mod idle_groups;
 pub mod job_fields;
 pub mod leader_hint;
 pub mod metadata_response;

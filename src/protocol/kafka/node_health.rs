@@ -4,7 +4,7 @@
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 use crate::limits::NODES_MAX;
-use crate::model::codec::{Reader, put_list, read_list};
+use crate::model::codec::{Reader, put_bytes, put_list, read_list};
 
 /// The tag of a node's health in DescribeLogDirs. It follows the tag in `bucket_fields`.
 const TAG: i32 = 10_001;
@@ -23,12 +23,15 @@ pub struct NodeHealth {
     pub unreached: Vec<u32>,
     /// For how many more milliseconds retention by age spares restored records. It is no problem.
     pub spared_ms: u64,
+    /// A warning for each limit that is nearly reached. It is no problem yet.
+    pub near_limits: Vec<String>,
 }
 
 impl NodeHealth {
     /// Whether the node has no problem.
     pub fn is_good(&self) -> bool {
-        *self == NodeHealth { spared_ms: self.spared_ms, ..NodeHealth::default() }
+        !(self.disk_hangs || self.is_out_of_date || self.lacks_barrier_proof)
+            && self.unreached.is_empty()
     }
 
     /// Adds the problems that another shard of the node sees.
@@ -40,6 +43,7 @@ impl NodeHealth {
         self.unreached.extend(other.unreached);
         self.unreached.sort_unstable();
         self.unreached.dedup();
+        self.near_limits.extend(other.near_limits);
     }
 
     /// Adds the node's problems to the description of a directory as a tagged field, unless there
@@ -52,6 +56,7 @@ impl NodeHealth {
         let mut out = flags.map(u8::from).to_vec();
         put_list(&mut out, &self.unreached, |out, node| out.extend(node.to_le_bytes()));
         out.extend(self.spared_ms.to_le_bytes());
+        put_list(&mut out, &self.near_limits, |out, warning| put_bytes(out, warning.as_bytes()));
         directory.with_unknown_tagged_field(TAG, out.into())
     }
 
@@ -63,6 +68,16 @@ impl NodeHealth {
         let reader = &mut Reader::new(rest);
         let unreached = read_list(reader, NODES_MAX, Reader::u32).ok()?;
         let spared_ms = reader.u64().ok()?;
-        Some(NodeHealth { disk_hangs, is_out_of_date, lacks_barrier_proof, unreached, spared_ms })
+        // Release 0.6.0 sends no warnings.
+        let warning = |reader: &mut Reader<'_>| reader.text(usize::MAX).map(str::to_owned);
+        let near_limits = read_list(reader, rest.len(), warning).unwrap_or_default();
+        Some(NodeHealth {
+            disk_hangs,
+            is_out_of_date,
+            lacks_barrier_proof,
+            unreached,
+            spared_ms,
+            near_limits,
+        })
     }
 }

@@ -43,6 +43,8 @@ pub(super) const CONTROL_BIT: i16 = 0x20;
 
 /// The codec of uncompressed batches.
 pub const CODEC_NONE: u8 = 0;
+/// The codec of a batch that is compressed with gzip.
+pub const CODEC_GZIP: u8 = 1;
 /// The codec that is only allowed from Produce 7 and Fetch 10 on.
 pub const CODEC_ZSTD: u8 = 4;
 

@@ -32,6 +32,8 @@ impl FeatureLevel {
     pub const HELD_BY_ALL: FeatureLevel = FeatureLevel(7);
     /// The first level at which a promotion raises a topic's leader epochs.
     pub const PROMOTED_EPOCHS: FeatureLevel = FeatureLevel(7);
+    /// The first level at which a share group is deleted with the last of its topics.
+    pub const SHARE_GROUPS_END: FeatureLevel = FeatureLevel(7);
 
     /// The lowest level at which a node serves clients: the newest one of the previous release. A
     /// cluster that is below it rises by itself.

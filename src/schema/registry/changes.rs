@@ -1,6 +1,6 @@
 //! Turns decisions into batches, and decides on deletions and on changes of settings.
 
-use super::limits::{REGISTRY_BATCH_BYTES_MAX, REGISTRY_BYTES_MAX, REGISTRY_ENTRIES_MAX};
+use super::limits::REGISTRY_BATCH_BYTES_MAX;
 use super::queries::{Deleted, Which};
 use super::records::{Floor, Key, RecordToAppend};
 use super::refusal::{Code, Refusal};
@@ -226,19 +226,6 @@ impl State {
             if scope.is_empty() { "The registry".into() } else { format!("Subject '{scope}'") };
         Err(Code::NotPermitted
             .because(format!("{name} is in read-only mode: set READWRITE first.")))
-    }
-
-    /// Refuses one more entry with these bytes, if the registry is full.
-    pub(super) fn check_room(&self, bytes: usize) -> Result<(), Refusal> {
-        let entries = self.versions + self.configs.len() + self.modes.len();
-        if entries < REGISTRY_ENTRIES_MAX && self.bytes + bytes <= REGISTRY_BYTES_MAX {
-            return Ok(());
-        }
-        Err(Code::TooLarge.because(format!(
-            "The registry is full, since it takes {} MiB of schemas, and {REGISTRY_ENTRIES_MAX} \
-             versions and settings: delete unused subjects with permanent=true.",
-            REGISTRY_BYTES_MAX >> 20
-        )))
     }
 
     /// The floor of ids in this lineage.

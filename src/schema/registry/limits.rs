@@ -12,8 +12,6 @@ pub const REGISTRY_SUBJECT_VERSIONS_MAX: usize = 10_000;
 pub const REGISTRY_SUBJECT_BYTES_MAX: usize = 320;
 /// The most bytes of the records of one change.
 pub const REGISTRY_BATCH_BYTES_MAX: usize = 4_000_000;
-/// The memory for parsed schemas.
-pub const REGISTRY_CACHE_BYTES_MAX: usize = 64 << 20;
 /// How much text of other subjects a registration parses, in search of an equal schema.
 pub const REGISTRY_INDEX_STEP_BYTES: usize = 1 << 20;
 /// No further schema is parsed or compared for a request after this time.

@@ -13,7 +13,7 @@
 //! - `equal`: finds schemas that only differ in their spelling
 //! - `register`: looks a schema up, compares it, and gives it an id
 //! - `changes`: deletions, and changes of settings
-//! - `refusal`, `limits`: why a request isn't carried out
+//! - `refusal`, `limits`, `room`: why a request isn't carried out
 
 mod changes;
 mod content;
@@ -24,6 +24,7 @@ mod queries;
 mod records;
 mod refusal;
 mod register;
+mod room;
 mod settings;
 mod state;
 pub mod subject;
@@ -40,6 +41,7 @@ pub use queries::{Absence, Deleted, Which};
 pub use records::{RecordToAppend, Skipped};
 pub use refusal::{Code, Refusal};
 pub use register::Proposal;
+pub use room::{RegistryMemory, RegistrySize};
 pub use settings::{Config, Level, Mode};
 pub use state::{State, Version};
 

@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError};
 
 use super::content::{Content, Stored};
-use super::limits::REGISTRY_CACHE_BYTES_MAX;
 use super::state::State;
 use super::{Registry, subject};
 use crate::limits::SCHEMA_REFERENCES_MAX;
@@ -91,20 +90,24 @@ pub(super) struct Cache {
 const ENTRY_BYTES: usize = 256;
 
 impl Cache {
-    fn get(&mut self, key: &[u64]) -> Option<Parsed> {
+    fn get(&mut self, key: &[u64], bytes_max: usize) -> Option<Parsed> {
         if let Some(parsed) = self.newer.get(key) {
             return Some(parsed.clone());
         }
         let (key, parsed) = self.older.remove_entry(key)?;
-        self.insert(key, parsed.clone());
+        self.insert(key, parsed.clone(), bytes_max);
         Some(parsed)
     }
 
-    fn insert(&mut self, key: Vec<u64>, parsed: Parsed) {
+    fn insert(&mut self, key: Vec<u64>, parsed: Parsed, bytes_max: usize) {
         let own = parsed.as_ref().map_or_else(|invalid| invalid.0.len(), |schema| schema.bytes());
         let bytes = own + size_of_val(&key[..]) + ENTRY_BYTES;
-        if self.newer_bytes + bytes > REGISTRY_CACHE_BYTES_MAX / 2 {
+        if self.newer_bytes + bytes > bytes_max / 2 {
             self.older = std::mem::take(&mut self.newer);
+            // A schema that is larger than a half stays alone, so that its records can be checked.
+            if self.newer_bytes + bytes > bytes_max {
+                self.older.clear();
+            }
             self.newer_bytes = 0;
         }
         self.newer_bytes += bytes;
@@ -120,11 +123,12 @@ impl Registry {
         let mut key = sources.serials();
         key.push(stored.serial);
         let cache = || self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(parsed) = cache().get(&key) {
+        let bytes_max = self.state().memory.parsed_bytes;
+        if let Some(parsed) = cache().get(&key, bytes_max) {
             return parsed;
         }
         let parsed = sources.parse(&stored.content).map(Arc::new);
-        cache().insert(key, parsed.clone());
+        cache().insert(key, parsed.clone(), bytes_max);
         parsed
     }
 

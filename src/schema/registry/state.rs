@@ -78,6 +78,7 @@ pub struct State {
     /// The keys that other registries have written with other bytes. Compaction goes by the bytes,
     /// so each spelling needs a tombstone of its own.
     spellings: BTreeSet<(Key, Vec<u8>)>,
+    pub(super) memory: super::RegistryMemory,
     /// The bytes and the number of versions, as they count against the limits.
     pub(super) bytes: usize,
     pub(super) versions: usize,

@@ -519,6 +519,18 @@ fn a_full_registry_takes_nothing_new() {
     log.register("s", "\"int\"");
 }
 
+#[test]
+fn a_registry_takes_no_more_than_the_smallest_node_holds_and_keeps_what_it_has() {
+    let mut log = Log::default();
+    let (id, _) = log.register("kept", "\"long\"");
+    log.registry.limit_memory(RegistryMemory { state_bytes: 100, parsed_bytes: 0 });
+    let refusal = log.refusal("s", json!({ "schema": "\"int\"" }));
+    assert!(refusal.why.contains("the smallest node has"), "{}", refusal.why);
+    assert_eq!(log.register("kept", "\"long\"").0, id);
+    log.registry.limit_memory(RegistryMemory::default());
+    log.register("s", "\"int\"");
+}
+
 proptest! {
     #![proptest_config(Cases {
         cases: 64, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Cases::default()

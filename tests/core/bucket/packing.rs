@@ -50,12 +50,13 @@ fn trap_many_aborted_transactions_are_announced_before_they_refuse_new_ones() {
     create(cluster, "t", 3, &[TIERED, BRIEF]);
     let mut producer = Transactional::start(cluster, Protocol::V2);
     for count in 0..10 {
-        assert_eq!(cluster.said(0, "aborted transactions"), usize::from(count > 5), "{count}");
+        assert_eq!(cluster.said(0, "aborted transactions"), usize::from(count > 7), "{count}");
         producer.send(cluster, T, "aborted");
         producer.abort(cluster);
         rest(cluster);
     }
-    cluster.assert_said(0, "keep 5 aborted transactions, and refuse new transactions at 10: short");
+    cluster
+        .assert_said(0, "aborted transactions take 80 % of their limit of 10. At the limit, new");
     assert!(producer.try_send(cluster, T, "one more").is_err());
 }
 

@@ -325,3 +325,14 @@ fn a_node_that_joins_after_a_restore_spares_the_records_as_long_as_the_others() 
     cluster.skip_ms(12 * 3_600_000);
     assert_eq!(start_after(cluster, T, 0), 60);
 }
+
+/// The port for records dates them by this, so that their leaders don't refuse them.
+#[test]
+fn a_node_knows_how_far_its_clock_is_from_those_of_the_others() {
+    let mut cluster = Cluster::start(3);
+    cluster.set_ahead(2, 1);
+    cluster.run_ms(2000);
+    let seconds =
+        [0, 1, 2].map(|node| (cluster.shard(node).unwrap().clock_ahead_ms() + 500) / 1000);
+    assert_eq!(seconds, [0, 0, 86_400]);
+}

@@ -278,6 +278,20 @@ fn the_largest_records_are_copied_whole_and_their_letters_can_move() {
     assert!(letters(cluster, DEAD).iter().map(String::len).eq(sizes.map(|(bytes, _)| bytes)));
 }
 
+#[test]
+fn letters_keep_the_compression_of_their_jobs() {
+    let cluster = &mut lone(&[]);
+    let job = "compressible ".repeat(1000);
+    for codec in CODEC_NONE..=CODEC_ZSTD {
+        put(cluster, JOBS, job.as_bytes(), codec);
+        reject(cluster, G, JOBS);
+    }
+    assert_eq!(letters(cluster, DEAD), [&job[..]; 5]);
+    let mut answer = cluster.call(0, 12, &fetch_from(DEAD, &[(0, 0)]));
+    let bytes = answer.responses.remove(0).partitions.remove(0).records.unwrap();
+    assert!(record_batch::batches(&bytes).map(|(_, it)| it.codec()).eq(CODEC_NONE..=CODEC_ZSTD));
+}
+
 /// Lets a group of a node with ACLs reject the first record of a topic.
 fn reject_guarded(node: &mut Node, group: &str, topic: &str) {
     let root = node.client("root");

@@ -162,7 +162,7 @@ fn new_groups_are_refused_until_old_ones_have_been_idle_for_a_week() {
     let groups = ["paused", "one-off-0", "with-a-member", "used-again", "one-off-50000"];
     cluster.pass_days(6);
     assert_eq!(newcomer(cluster), ErrorCode::POLICY_VIOLATION);
-    cluster.assert_said(0, "that were used within a week, and refuses new ones at 100000");
+    cluster.assert_said(0, "consumer groups take 100 % of their limit of 100000");
     commit(cluster, "used-again", 0, 8);
     assert_eq!(groups.map(|group| starts(cluster, group)[0]), [7, 1, 7, 8, 1]);
 
@@ -175,7 +175,7 @@ fn new_groups_are_refused_until_old_ones_have_been_idle_for_a_week() {
 /// Some clients commit nothing while their topic is quiet.
 #[test]
 fn a_group_whose_last_member_has_just_left_is_not_idle() {
-    let mut node = Node::plain_with(|config| config.memory.consumer_groups = 4000).with_topic("t");
+    let mut node = Node::plain_with(|config| config.memory.consumer_groups = 8000).with_topic("t");
     let cluster = &mut node.cluster;
     commit(cluster, "g", 0, 7);
     cluster.configure(None, "group.consumer.session.timeout.ms", "2000000000");
@@ -195,7 +195,8 @@ fn a_group_whose_last_member_has_just_left_is_not_idle() {
 
 #[test]
 fn only_groups_that_are_idle_for_a_week_make_room_in_memory() {
-    let mut node = Node::plain_with(|config| config.memory.consumer_groups = 8000).with_topic("t");
+    let mut node =
+        Node::plain_with(|config| config.memory.consumer_groups = 16_000).with_topic("t");
     let cluster = &mut node.cluster;
     let groups = ["e", "d", "c", "b", "a"];
     let kept = |cluster: &mut Cluster| groups.map(|group| starts(cluster, group)[0] == 7);

@@ -80,6 +80,7 @@ fn with_due_times(settings: Settings<'_>) -> Cluster {
 /// A lone node whose queues meet their bounds soon.
 fn cramped(settings: Settings<'_>) -> Cluster {
     let bounds = QueueBounds {
+        queues: 1000,
         unfinished: 100,
         delayed_ranges: 10,
         delayed_range_bytes: 16 << 10,

@@ -7,8 +7,8 @@ use hutong_protocol::kafka::record_batch;
 use hutong_protocol::kafka::unpack::Unpacked;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
-use hutong_testkit::Cluster;
 use hutong_testkit::transactions::{LAYOUTS, Layout};
+use hutong_testkit::{Cluster, Outcome};
 
 const FIND: LogRequest = LogRequest::Find { create: false };
 
@@ -131,6 +131,15 @@ fn a_large_topic_is_read_from_the_disk_in_parts() {
     cluster.slow_reads(0, 1);
     let (found, requests) = read_all(&mut cluster, 0);
     assert!(found == values && requests > 2, "{} values in {requests} requests", found.len());
+}
+
+#[test]
+fn a_full_disk_is_named_when_it_keeps_the_topic_from_being_created() {
+    let mut cluster = Cluster::with_topic_and(1, |_, config| config.segment_bytes = 1 << 20);
+    cluster.fill_disk(0, true);
+    while matches!(cluster.produce_value(0, "t", -1, &[0; 100_000]), Outcome::At(_)) {}
+    let number = cluster.ask_schemas(0, RaftGroupId(0), LogRequest::Find { create: true });
+    assert_eq!(cluster.schema_answer(number), LogAnswer::NoSpace);
 }
 
 #[test]

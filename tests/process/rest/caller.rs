@@ -1,5 +1,7 @@
 //! A client of the port for records. It checks each response against the OpenAPI file.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::sync::LazyLock;
 
 use base64::Engine;
@@ -7,7 +9,6 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
 use crate::broker::Broker;
-use crate::scrape::exchange;
 use crate::waiting::{PATIENCE, wait_for};
 
 pub static OPENAPI: LazyLock<Value> = LazyLock::new(|| {
@@ -78,7 +79,14 @@ impl Caller {
 
     /// Sends a request once, on a new connection.
     pub fn try_send(&self, line: &str, body: &[u8]) -> Reply {
-        reply_to(line, &exchange(&self.address, &self.request(line, body)))
+        // A caller that closed its side of the connection would end its long poll.
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        // The port may close the connection before it has read all of a bad request.
+        let _ = stream.write_all(&self.with("Connection: close").request(line, body));
+        let mut answer = String::new();
+        let _ = stream.read_to_string(&mut answer);
+        reply_to(line, &answer)
     }
 
     /// Sends a request again as long as the answer is that nothing was done.

@@ -4,10 +4,12 @@
 //! - `writing`, `reading`: the routes
 //! - `access`: logins, ACLs, quotas, TLS and browsers
 //! - `server`: connections, limits, options, and the OpenAPI file's routes
+//! - `ending`: callers that hang up, a node that stops, and a shortage of files
 //! - `faults`: the statuses while nodes are down
 
 pub mod access;
 pub mod caller;
+mod ending;
 mod faults;
 mod reading;
 mod server;

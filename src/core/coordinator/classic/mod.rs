@@ -110,7 +110,8 @@ impl Classic<'_> {
             Some(LiveGroup::Modern(group)) => (None, Some(group.state())),
             None => (stored.and_then(StoredGroup::classic), stored.and_then(StoredGroup::modern)),
         };
-        if stored.is_none() && self.groups.is_full(context.store) {
+        if stored.is_none() && self.groups.is_full(context.store, context.settings.stored_bytes_max)
+        {
             return Err(Fault::TooManyGroups);
         }
         let mut group = ClassicGroup::empty(classic);

@@ -23,6 +23,8 @@ pub struct GroupSettings {
     /// `staged_bytes_max` is the limit for staged offsets.
     pub held_bytes_max: usize,
     pub staged_bytes_max: usize,
+    /// New groups are refused while the stored ones take this much memory.
+    pub stored_bytes_max: usize,
 }
 
 /// Why a request was refused.

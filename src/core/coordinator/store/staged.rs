@@ -125,7 +125,7 @@ impl Store {
                 for staged in list.drain(first..=at) {
                     self.index.remove(&id, key, &staged);
                     if commit && staged.0 == producer_id {
-                        super::commit(&mut group.offsets, key, staged.1);
+                        super::commit(&mut group.offsets, key, staged.1, &mut self.bytes);
                     }
                 }
                 if list.is_empty() {
@@ -133,7 +133,7 @@ impl Store {
                 }
             }
             if group.is_empty() {
-                self.groups.remove(&id);
+                self.remove(&id);
             }
         }
     }
@@ -144,7 +144,7 @@ impl Store {
         producer_id: i64,
         offsets: Vec<(FirstKey, CommittedOffset)>,
     ) {
-        let group = self.groups.entry(id.to_owned()).or_default();
+        let group = super::entry(&mut self.groups, id.to_owned(), &mut self.bytes);
         for (key, offset) in offsets {
             // Nearly always, only one producer has an offset for a partition.
             let list = group.staged.entry(key).or_insert_with(|| Vec::with_capacity(1));

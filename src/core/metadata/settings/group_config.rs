@@ -140,6 +140,11 @@ impl GroupConfigs {
         self.groups.is_empty()
     }
 
+    /// How many groups have settings of their own.
+    pub(crate) fn len(&self) -> usize {
+        self.groups.len()
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_list(out, &self.groups, |out, (id, own)| {
             put_text(out, id);

@@ -214,7 +214,7 @@ fn only_producers_without_an_open_transaction_make_room() {
     let batch = |producer_id| Sequence { producer_id, epoch: 0, first: 0, count: 1 };
     for id in 0..2 * limit + 2 {
         let at = if id <= limit { send(&mut partition, id, 1) } else { grow(&mut partition, 1) };
-        partition.remember(&batch(id), at);
+        partition.remember(&batch(id), at, Default::default());
     }
     let is_unknown = |id: &i64| partition.producers.judge(&batch(*id)) == SequenceCheck::Append;
     assert_eq!(Vec::from_iter((0..2 * limit + 2).filter(is_unknown)), [limit + 1]);

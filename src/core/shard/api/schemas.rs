@@ -261,6 +261,9 @@ impl ApiWork<'_> {
         if topic.is_some() || !create {
             return LogAnswer::Found(topic.map(|topic| facts_of(catalog, topic)));
         }
+        if self.groups.get(CATALOG_GROUP).is_some_and(|group| group.log.refuses_records(0)) {
+            return LogAnswer::NoSpace;
+        }
         match catalog
             .registry_creation(TopicId(self.apis.random.uuid()), Some(self.cluster.view.down()))
         {

@@ -95,6 +95,8 @@ pub struct ShardConfig {
     /// The connection of a client that sends no request for this long is closed. `None` means
     /// never.
     pub connections_max_idle: Option<Duration>,
+    /// About how many clients the runtime lets connect to this shard. The shard only warns of it.
+    pub connections_max: usize,
     /// The cluster-wide settings that the node was started with, from `--set`, an environment
     /// variable or the configuration file.
     pub first_settings: BTreeMap<String, String>,
@@ -176,6 +178,7 @@ pub(crate) mod tests {
             default_partitions: 1,
             initial_rebalance_delay_ms: 3000,
             connections_max_idle: None,
+            connections_max: usize::MAX,
             first_settings: Default::default(),
             producer_epoch_max: PRODUCER_EPOCH_MAX,
             seed: 7,

@@ -91,6 +91,8 @@ pub struct Overview {
     pub own: Staleness,
     /// The disks of the other nodes.
     pub spaces: BTreeMap<NodeId, DiskSpace>,
+    /// The memory that the other nodes have for replicated state, also those that are down now.
+    pub state_budgets: BTreeMap<NodeId, usize>,
 }
 
 impl Overview {

@@ -7,6 +7,7 @@ use crate::journal::buffer::Buffer;
 use crate::journal::source::GroupFiles;
 use crate::shard::boundary::bucket::BucketEvent;
 use crate::shard::boundary::cache::CacheLimit;
+use crate::shard::boundary::limit_use::LimitUse;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::boundary::schemas::SchemaInput;
@@ -84,6 +85,8 @@ pub enum Input {
     /// The node gives the shard more or less memory for its journal cache. That may happen at any
     /// time.
     CacheLimit(CacheLimit),
+    /// For shard 0: the use of all limits that the node keeps outside of its shards.
+    LimitUses(Vec<LimitUse>),
     /// The node stops. The shard must finish everything in progress, and then return
     /// `Output::Stopped`.
     Shutdown,

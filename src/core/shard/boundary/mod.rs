@@ -16,6 +16,7 @@
 //! - `schemas`: the requests of the schema registry, and the batches that are checked against it
 //! - `state`: whether a shard starts, serves clients, or stops
 //! - `disk_user`: the kinds of work that share the disk
+//! - `limit_use`: the limits that clients fill over time, and the warnings about them
 //! - `log_limiter`: keeps a fault that lasts from filling the log
 
 pub mod access;
@@ -29,6 +30,7 @@ pub mod ends;
 pub mod files;
 pub mod gossip;
 pub mod input;
+pub mod limit_use;
 pub mod log_limiter;
 pub mod message;
 pub mod output;

@@ -34,6 +34,7 @@ impl Controlling<'_> {
             reports: self.plane.reports.own_groups(),
             partitions: self.plane.reports.own_partitions().collect(),
             space: self.disk_space,
+            state_budget: Some(self.config.memory.state),
         };
         self.plane.reports.hear(&gossip.reports, now);
         self.plane.links.keep_only(self.cluster.view.members());

@@ -27,6 +27,9 @@ pub(crate) struct Links {
     gossip: BTreeMap<NodeId, Held>,
     /// Since when the link between two running nodes is missing. Each pair is here both ways.
     missing: BTreeMap<(NodeId, NodeId), Time>,
+    /// Each node's memory for replicated state. It outlives the gossip, since the state must still
+    /// fit when the node is back.
+    state_budgets: BTreeMap<NodeId, usize>,
 }
 
 #[derive(Debug)]
@@ -43,6 +46,7 @@ impl Links {
             now + GOSSIP_LIFETIME.saturating_sub(Duration::from_millis(gossip.age_ms.into()));
         let is_latest = self.gossip.get(&gossip.node).is_none_or(|held| held.expires <= expires);
         if is_latest {
+            self.state_budgets.extend(gossip.state_budget.map(|bytes| (gossip.node, bytes)));
             self.gossip.insert(gossip.node, Held { gossip: gossip.clone(), expires });
         }
         is_latest
@@ -52,6 +56,7 @@ impl Links {
     /// missing.
     pub fn keep_only(&mut self, members: &[NodeId]) {
         self.gossip.retain(|node, _| members.contains(node));
+        self.state_budgets.retain(|node, _| members.contains(node));
     }
 
     /// The latest gossip of a node, unless it has expired.
@@ -92,7 +97,9 @@ impl Links {
     pub fn overview(&mut self, own: NodeId, staleness: Staleness, now: Time) -> Overview {
         self.gossip.retain(|_, held| now < held.expires);
         let before = std::mem::take(&mut self.missing);
-        let mut overview = Overview { own: staleness, ..Overview::default() };
+        let state_budgets = self.state_budgets.clone();
+        let mut overview = Overview { own: staleness, state_budgets, ..Overview::default() };
+        overview.state_budgets.remove(&own);
         for (&node, held) in &self.gossip {
             if node != own {
                 overview.running.insert(node);

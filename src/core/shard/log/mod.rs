@@ -14,6 +14,8 @@
 //!   topics disk blocks of their own
 //! - `erasures`: the compacted partitions, whose old values must be erased from the disk
 //! - `states`: the replicated state of consumer groups, transactions and queues
+//! - `state_budget`, `limits`: how much memory each kind of that state may take
+//! - `producer_eviction`: forgets the longest idle producers when their memory is used up
 //! - `moves`: the partitions that a move has fenced, their state snapshots, and the adoption of
 //!   their copies in the target group
 //! - `transactions`: the counts of transactions, and what applied entries do to stable offsets
@@ -56,8 +58,10 @@ use crate::shard::log::entry::{
 use crate::shard::log::outcome::PendingProduce;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::pending_responses::{JournalPositions, PendingResponses};
+use crate::shard::log::producer_eviction::ProducerEviction;
 use crate::shard::log::request_queue::RequestQueue;
 use crate::shard::log::settled::Settled;
+use crate::shard::log::state_budget::StateBudget;
 use crate::shard::log::states::{LeaderStates, Stores};
 use crate::shard::log::transactions::TransactionCounts;
 use crate::shard::log::vote_queue::Votes;
@@ -82,17 +86,20 @@ pub mod entry;
 pub mod erasures;
 pub mod gaps;
 pub mod in_progress;
+mod limits;
 pub mod moves;
 pub mod outcome;
 pub mod packed;
 pub mod partitions;
 pub mod pending_responses;
+mod producer_eviction;
 pub mod read_barrier;
 pub mod replay;
 pub mod request_queue;
 mod restored_ends;
 pub mod retention;
 pub mod settled;
+pub(crate) mod state_budget;
 pub mod states;
 pub mod transactions;
 pub mod unfinished;
@@ -110,6 +117,8 @@ pub struct Log {
     pub settled: Settled,
     pub stores: Stores,
     pub leaders: LeaderStates,
+    budget: StateBudget,
+    eviction: ProducerEviction,
     transaction_counts: TransactionCounts,
     pub queue: RequestQueue,
     pub pending: PendingResponses<PendingProduce>,
@@ -181,6 +190,8 @@ impl Log {
             settled: Settled::default(),
             stores: parts.stores,
             leaders: LeaderStates::default(),
+            budget: StateBudget::of_share(parts.memory.state),
+            eviction: ProducerEviction::default(),
             transaction_counts: TransactionCounts::default(),
             queue: RequestQueue::default(),
             pending: PendingResponses::default(),

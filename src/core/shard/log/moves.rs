@@ -294,6 +294,7 @@ impl Stores {
             self.queues.replace_all_of(key, &state_snapshot.queues)?;
             self.arrival_times.replace_all_of(key, &state_snapshot.arrival_times)?;
             let producers = Producers::decode(&state_snapshot.producers)?;
+            partitions.producers_at_most += producers.len();
             if let Some(partition) = partitions.by_key_mut(key) {
                 partition.trim(state_snapshot.log_start);
                 partition.forget_open_before(state_snapshot.log_start);

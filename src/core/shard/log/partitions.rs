@@ -33,6 +33,9 @@ pub struct Partitions {
     /// Whether the producers of these partitions were checked for expiry since they were read from
     /// disk.
     pub(crate) has_checked_producers: bool,
+    /// An upper bound for the producers of all partitions together. Those that expire are only
+    /// subtracted when they are counted again.
+    pub(super) producers_at_most: usize,
     /// The oldest journal position that any partition needed when all partitions were last gone
     /// through. It is only set if they are too many to check in one turn.
     pub(crate) planned_oldest: Option<Position>,
@@ -80,6 +83,7 @@ impl Partitions {
 
     /// Adds a partition, unless there already is one with the same key.
     pub fn insert(&mut self, partition: Partition) {
+        self.producers_at_most += partition.producers.len();
         if self.by_key.contains_key(&partition.key) {
             return;
         }

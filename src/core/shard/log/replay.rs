@@ -119,6 +119,7 @@ fn records(
     }
     let bytes = entry.data(data.clone());
     let mut read = 0;
+    let mut new_producers = 0;
     for (at, batch) in record_batch::batches(bytes) {
         read = at.end;
         if batch.is_transactional() {
@@ -135,7 +136,8 @@ fn records(
         }
         // A transaction marker has no sequence number.
         if let Some(sequence) = sequence_of(&batch).filter(|_| !batch.is_control()) {
-            partition.remember(&sequence, Offset(batch.base_offset));
+            let offset = Offset(batch.base_offset);
+            new_producers += usize::from(partition.remember(&sequence, offset, entry.header.index));
         }
     }
     if read < bytes.len() {
@@ -155,7 +157,9 @@ fn records(
             max_timestamp,
         },
     );
-    Ok(Grown { partition: slot, key: run.partition, end: partition.log_end(), bytes: run.bytes })
+    let end = partition.log_end();
+    partitions.producers_at_most += new_producers;
+    Ok(Grown { partition: slot, key: run.partition, end, bytes: run.bytes })
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! The transactions of a log, and what its entries do to them when they are applied.
 
 use crate::partition::Partition;
-use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
 use crate::shard::log::partitions::Partitions;
+use crate::shard::log::state_budget::BudgetUser;
 use crate::transactions::{Numbers, TransactionLeader};
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey};
 use hutong_protocol::model::position::Offset;
@@ -11,9 +11,6 @@ use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 /// The shortest time between two counts of aborted transactions. A count visits every partition.
 const COUNT_MS: u32 = 10_000;
-
-/// The pause between two warnings that a group keeps many aborted transactions.
-const WARNING_MS: u32 = 3_600_000;
 
 /// The counts of a group's transactions.
 #[derive(Debug, Default)]
@@ -26,7 +23,6 @@ pub struct TransactionCounts {
     /// When the aborted transactions may be counted again.
     next_count: Time,
     has_too_many: bool,
-    next_warning: Time,
 }
 
 /// A batch that begins or ends a transaction in its partition.
@@ -67,7 +63,9 @@ impl Log {
                 partition.open_transactions().map(|(producer_id, _)| (producer_id, partition.key))
             });
             let older = if store.is_empty() { None } else { older() };
-            TransactionLeader::recover(log.id, term, store, written, older, now)
+            let mut leader = TransactionLeader::recover(log.id, term, store, written, older, now);
+            leader.bounds = log.transaction_bounds();
+            leader
         })
     }
 
@@ -83,11 +81,12 @@ impl Log {
     }
 
     /// Whether so many aborted transactions are kept that no new ones may begin.
-    pub(crate) fn has_too_many_aborted(&mut self, most: usize, now: Time) -> bool {
+    pub(crate) fn has_too_many_aborted(&mut self, now: Time) -> bool {
         if now >= self.transaction_counts.next_count {
             self.transaction_counts.aborted = self.aborted_kept();
             self.transaction_counts.next_count = now.after_ms(COUNT_MS);
         }
+        let most = self.state_room().max(BudgetUser::Aborted).min(self.memory.aborted_transactions);
         self.transaction_counts.has_too_many = self.transaction_counts.aborted >= most;
         self.had_too_many_aborted()
     }
@@ -97,22 +96,17 @@ impl Log {
         self.transaction_counts.has_too_many
     }
 
-    /// Returns a warning now and then if the group keeps at least half of the `most` aborted
-    /// transactions that it may. With tiered storage, a topic may keep years of them. The warning
-    /// is based on the last count, so it stops when no transactions begin.
-    pub(crate) fn warn_of_aborted(&mut self, most: usize) -> Option<Output> {
-        let kept = self.transaction_counts.aborted;
-        let counts_at = self.transaction_counts.next_count;
-        if kept < most / 2 || counts_at < self.transaction_counts.next_warning {
-            return None;
+    /// How many aborted transactions the last count has found.
+    pub(super) fn aborted_counted(&self) -> usize {
+        self.transaction_counts.aborted
+    }
+
+    /// Counts the aborted transactions again, if there were any. Retention may have deleted some,
+    /// while no new transaction has asked for a count.
+    pub(super) fn recount_aborted(&mut self) {
+        if self.transaction_counts.aborted > 0 {
+            self.transaction_counts.aborted = self.aborted_kept();
         }
-        self.transaction_counts.next_warning = counts_at.after_ms(WARNING_MS);
-        let line = format!(
-            "Raft group {}: its partitions keep {kept} aborted transactions, and refuse new \
-             transactions at {most}: shorten the retention of their topics, or trim them",
-            self.id
-        );
-        Some(Output::Log { level: LogLevel::Warn, line })
     }
 
     /// The group's transactions, for the metrics. Only the leader has gauges.

@@ -101,6 +101,11 @@ impl RaftGroups {
         &self.groups[index.0]
     }
 
+    /// Whether this shard serves a group as its leader.
+    pub(crate) fn leads(&self, id: RaftGroupId) -> bool {
+        self.get(id).is_some_and(|group| group.log.is_serving())
+    }
+
     /// Borrows the group at an index mutably, and marks it as changed.
     pub(crate) fn at_mut(&mut self, index: GroupIndex) -> &mut RaftGroup {
         changed(&mut self.groups[index.0])

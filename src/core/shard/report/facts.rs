@@ -10,6 +10,12 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 
 impl Shard {
+    /// By how many milliseconds this node's clock is ahead. It is 0 unless the clock is far from
+    /// those of most other nodes.
+    pub fn clock_ahead_ms(&self) -> i64 {
+        self.storage.clocks.astray().unwrap_or(0)
+    }
+
     /// The loads of all groups, as far as this shard knows them. Only shard 0 knows sizes and
     /// traffic. Other shards only know the numbers of partitions.
     pub fn loads(&self) -> Loads {

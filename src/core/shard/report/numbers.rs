@@ -5,6 +5,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 
 use crate::shard::Shard;
+use crate::shard::boundary::limit_use::LimitUse;
 use crate::shard::boundary::state::State;
 use crate::shard::counters::{AccessMetrics, ApiTraffic, DiskReader, FetchMetrics, Stages};
 use crate::shard::log::settled::SettledMetrics;
@@ -71,6 +72,7 @@ pub struct ShardNumbers {
     pub leader_moves: u64,
     /// How many partitions this shard's balancer has moved.
     pub partition_moves: u64,
+    pub limit_uses: Vec<LimitUse>,
 }
 
 /// The size of a shard's journal cache, and the clients whose reads have missed it.
@@ -196,6 +198,7 @@ impl Shard {
         let catalog = &self.cluster.control.catalog;
         let bucket = self.apis.admin_requests.bucket_health(state, catalog, &self.groups);
         ShardNumbers {
+            limit_uses: self.limit_uses(),
             bucket_problems: bucket.problems.len(),
             leader_moves: self
                 .control_plane

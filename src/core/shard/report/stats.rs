@@ -23,6 +23,8 @@ pub struct Surroundings {
     pub acls_name_hosts: bool,
     /// A warning about the groups that the loss of one rack would stop, if there are any.
     pub rack_warning: Option<String>,
+    /// The memory that the smallest node has for schemas.
+    pub schema_budget: usize,
 }
 
 impl Shard {
@@ -44,6 +46,8 @@ impl Shard {
                 .flat_map(|plane| &plane.balancer.moves)
                 .cloned()
                 .collect(),
+            near_limits: (self.cluster.view.limit_warnings)
+                .told(self.config.node, |group| self.groups.leads(group)),
             ..ShardStats::ZERO
         };
         for (name, durations) in &numbers.stages {
@@ -76,6 +80,7 @@ impl Shard {
             leaving: in_state(NodeState::Leaving),
             holders: layout.groups.iter().map(|place| place.nodes.clone()).collect(),
             acls_name_hosts: access.authorizer && access.acls.names_hosts(),
+            schema_budget: self.cluster.view.schema_budget(),
             rack_warning: layout.rack_warning(|| self.cluster.control.catalog.pinned_groups()),
         })
     }

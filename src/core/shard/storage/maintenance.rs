@@ -97,7 +97,6 @@ impl StorageWork<'_> {
             if (is_full || group.log.space.has_lost_partitions) && !group.is_installing() {
                 group.log.hurry_checkpoint(now.time);
             }
-            self.outputs.extend(group.log.warn_of_aborted(self.config.memory.aborted_transactions));
             group.log.settled.plan_now();
             if group.trim() > 0 {
                 group.log.give_out(self.outputs);

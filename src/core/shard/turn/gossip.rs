@@ -117,7 +117,12 @@ impl Shard {
 
     /// Stores a new overview of the nodes. Disconnects all clients if this node's catalog is stale.
     pub(super) fn follow_overview(&mut self, overview: Overview, now: Time) {
-        if self.cluster.follow_overview(overview) {
+        let has_new_budgets = overview.state_budgets != self.cluster.view.overview.state_budgets;
+        let has_new_staleness = self.cluster.follow_overview(overview);
+        if has_new_budgets {
+            self.divide_budgets();
+        }
+        if has_new_staleness {
             self.admission().follow_staleness(now);
         }
     }

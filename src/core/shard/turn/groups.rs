@@ -51,6 +51,10 @@ impl Shard {
         if group.log.evict_recent(self.storage.cache.limit.bytes > 0, now.time) {
             self.storage.cache.on_evicted();
         }
+        if group.log.has_too_many_producers() {
+            self.outputs.extend(group.log.evict_producers(self.config.slice_items, now.time));
+            self.again = true;
+        }
         self.apis.transactions.is_used |= !group.log.stores.transactions.is_empty();
         self.apis.moves.is_used |= !group.log.stores.moves.fences().is_empty();
         self.release(index, now);

@@ -95,6 +95,7 @@ impl Shard {
             Input::LoginChecked { connection, verdict } => {
                 self.login(now).on_checked(connection, verdict)
             }
+            Input::LimitUses(uses) => self.cluster.view.limit_warnings.of_node = uses,
             Input::CacheLimit(limit) => {
                 self.storage.cache.limit = limit;
                 self.storage.cache.check_now();

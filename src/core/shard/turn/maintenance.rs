@@ -110,6 +110,17 @@ impl Shard {
         }
         self.poll_trash(now);
         self.storage_work().maintain(now);
+        self.divide_budgets();
+        let uses = self.limit_uses();
+        self.outputs.extend(self.cluster.view.limit_warnings.check(uses, now.time));
+    }
+
+    /// Tells each Raft group how much memory its state may take.
+    pub(super) fn divide_budgets(&mut self) {
+        let budget_of = self.cluster.view.group_budgets();
+        for log in self.groups.iter_mut().map(|group| &mut group.log) {
+            log.follow_budget(budget_of(log.id));
+        }
     }
 
     /// Runs the next time slice of the search for expired offsets of consumer groups.

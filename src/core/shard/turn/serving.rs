@@ -128,6 +128,7 @@ impl Shard {
         // The wait is limited, so that a group without a majority doesn't block the other groups.
         if all_current || now.time >= until {
             self.state = State::Serving;
+            self.divide_budgets();
             self.storage_work().want_proof(now.time);
             for EarlyClient { connection, .. } in std::mem::take(&mut self.serving.early_clients) {
                 self.clients.connections.run(connection);

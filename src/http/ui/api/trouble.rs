@@ -24,8 +24,9 @@ struct Journals {
 }
 
 /// Reports the nodes that are down, have a full disk or have problems with tiered storage, the
-/// journals without a leader and their topics, and the replicas that are being filled or are
-/// catching up. All but the nodes that are down need the right DESCRIBE on the cluster.
+/// limits that are near, the journals without a leader and their topics, and the replicas that are
+/// being filled or are catching up. All but the nodes that are down need the right DESCRIBE on the
+/// cluster.
 pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     let around = visitor.facts.surroundings()?;
     let down = Vec::from_iter(around.down.iter().map(|node| node.0 as i32));
@@ -37,6 +38,8 @@ pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
             .filter(|(_, told)| told.as_ref().is_ok_and(|node| count(&node.stats) > 0));
         found.map(|(node, _)| *node).collect::<Value>()
     };
+    let told = node_stats.values().flatten();
+    let near_limits = BTreeSet::from_iter(told.flat_map(|node| &node.stats.near_limits));
     // An error of DescribeQuorum is ignored, so that the answer still shows which nodes are down.
     let Journals { groups, leaderless, places } = if visitor.may_describe_cluster() && nodes > 1 {
         journals(visitor, &down).unwrap_or_default()
@@ -49,6 +52,7 @@ pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
         "down": down,
         "full": with(|stats| stats.groups_full),
         "bucket": with(|stats| stats.bucket_problems),
+        "limits": near_limits,
         "journals": groups.len(),
         "leaderless": leaderless.len(),
         "stopped": places.map(|places| stopped(&places, &leaderless)),

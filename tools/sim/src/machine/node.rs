@@ -23,8 +23,13 @@ use hutong_protocol::model::time::Now;
 const SMALL_SHARE_BYTES: u64 = 4 << 20;
 
 /// The bounds of a third of all starts.
-const TINY_QUEUES: QueueBounds =
-    QueueBounds { unfinished: 60, delayed_ranges: 4, delayed_range_bytes: 500, places: 100 };
+const TINY_QUEUES: QueueBounds = QueueBounds {
+    queues: hutong_protocol::limits::QUEUES_MAX,
+    unfinished: 60,
+    delayed_ranges: 4,
+    delayed_range_bytes: 500,
+    places: 100,
+};
 
 /// Every third node has memory for only so many journals, so that it limits the cluster's growth.
 const JOURNALS_IN_MEMORY: u16 = 6;
@@ -159,6 +164,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         first_settings: Default::default(),
         producer_epoch_max: plan.transactions.map_or(PRODUCER_EPOCH_MAX, |load| load.epoch_max),
         connections_max_idle: Some(Duration::from_secs(600)),
+        connections_max: usize::MAX,
         seed: seed.wrapping_add(u64::from(shard.0)),
         release: newest_release(),
         formed_level: FeatureLevel::NEWEST,

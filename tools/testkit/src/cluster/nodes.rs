@@ -137,6 +137,7 @@ impl Cluster {
             default_partitions: 1,
             initial_rebalance_delay_ms: 3000,
             connections_max_idle: None,
+            connections_max: usize::MAX,
             seed: 7 + 1000 * node as u64,
             release: Release::this(),
             formed_level: FeatureLevel::NEWEST,

@@ -279,7 +279,7 @@ impl Admin<'_> {
         }
         let allowed = self.control.catalog.broker_config().auto_create_topics;
         let command = self.auto_create(name);
-        let error = match self.control.catalog.check(&command) {
+        let error = match self.cluster.admit(&self.control.catalog, &command, &mut 0) {
             Err(error @ CatalogError::InvalidName(_)) => error_code(&error),
             Ok(()) if is_reserved(name) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             Ok(()) if create && allowed.unwrap_or(self.config.auto_create_topics) => {

@@ -174,6 +174,7 @@ impl Admin<'_> {
             lacks_barrier_proof: self.read_barrier.waited(self.now.time) >= PROOF_OVERDUE,
             unreached: unreached.iter().map(|node| node.0).collect(),
             spared_ms: self.read_barrier.clock.spared().map_or(0, |spared| spared.left_ms as u64),
+            near_limits: self.cluster.limit_warnings.told(own, |group| self.groups.leads(group)),
         }
     }
 }

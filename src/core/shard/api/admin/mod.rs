@@ -338,8 +338,9 @@ impl Admin<'_> {
     ) -> (usize, Vec<(usize, Command)>) {
         let may_refuse = quotas::knows_quota_error(&response, request_context.version());
         let mut proposed = Vec::new();
+        let mut admitted = 0;
         for (part, command) in commands {
-            let mut checked = self.control.catalog.check(&command);
+            let mut checked = self.cluster.admit(&self.control.catalog, &command, &mut admitted);
             if checked.is_ok() && !validate_only {
                 checked = self.spend_partitions(request_context.connection(), &command, may_refuse);
             }
@@ -517,9 +518,9 @@ pub fn error_code(error: &CatalogError) -> ErrorCode {
         CatalogError::InvalidReplicationFactor(_) => ErrorCode::INVALID_REPLICATION_FACTOR,
         CatalogError::InvalidConfig(_) => ErrorCode::INVALID_CONFIG,
         CatalogError::NoLeader => ErrorCode::NOT_CONTROLLER,
-        CatalogError::TooManyPartitions(_) | CatalogError::TooManyQueues(_) => {
-            ErrorCode::POLICY_VIOLATION
-        }
+        CatalogError::TooManyPartitions(_)
+        | CatalogError::TooManyQueues(_)
+        | CatalogError::NoMemory(_) => ErrorCode::POLICY_VIOLATION,
         CatalogError::InvalidMove(_) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
         CatalogError::NoSuchMove => ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
         CatalogError::Throttled => ErrorCode::THROTTLING_QUOTA_EXCEEDED,

@@ -24,6 +24,7 @@ use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::idle_groups;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::security::acl::ResourceKind;
 
@@ -122,6 +123,11 @@ impl Coordination<'_> {
                         }
                         if request_context.version() >= TYPES_FROM {
                             listed.group_type = StrBytes::from_static_str(told.group_type);
+                        }
+                        if idle_groups::is_asked(request)
+                            && let Some(idle_ms) = self.idle_ms(group.log.id, id)
+                        {
+                            idle_groups::tell(&mut listed, idle_ms);
                         }
                         listed
                     }),

@@ -2,15 +2,16 @@
 //! offsets that never expire.
 //!
 //! A group only loses its offsets if it has been idle for so long that Kafka would have deleted it,
-//! too. If that makes too little room, new groups are refused at the limit on their number. No
-//! group is evicted if a user has set how long its offsets stay.
+//! too. If that makes too little room, new groups are refused at the limit on their number or
+//! their memory. No group is evicted if a user has set how long its offsets stay.
 
 use std::time::Duration;
 
 use super::{Coordination, group_of};
 use crate::coordinator::{CommittedOffset, Record, StoredGroup};
 use crate::shard::boundary::output::{LogLevel, Output};
-use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
+use crate::shard::log::state_budget::BudgetUser;
+use hutong_protocol::limits::{CONSUMER_GROUPS_MAX, MemorySizes};
 use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
 use hutong_protocol::model::text::printable;
 
@@ -53,10 +54,20 @@ fn renewal(stored: &StoredGroup, now: i64) -> Option<(FirstKey, CommittedOffset)
     is_stale.then(|| (*key, CommittedOffset { committed_at: now, copied: None, ..newest.clone() }))
 }
 
+/// From how much memory on the idle groups of one Raft group are deleted. New groups are only
+/// refused at `stored_bytes_max`.
+pub(super) fn bytes_crowded(memory: &MemorySizes, stored_bytes_max: usize) -> usize {
+    (memory.consumer_groups / 2).min(stored_bytes_max / 100 * 95)
+}
+
 impl Coordination<'_> {
-    /// How much memory the groups of one Raft group may take with their offsets.
-    pub(super) fn offsets_bytes_max(&self) -> usize {
-        self.config.memory.consumer_groups / 2
+    /// For how long a consumer group has certainly been idle. `None` if it is in use, or if no
+    /// majority has confirmed this node's clock.
+    pub(super) fn idle_ms(&self, raft_group: RaftGroupId, id: &str) -> Option<u64> {
+        self.coordinator(raft_group).filter(|coordinator| !coordinator.is_in_use(id))?;
+        let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.group(id)?;
+        let now = self.read_barrier.proof(self.now)?.ago(Some(0))?;
+        Some(now.saturating_sub(idle_since(stored)?).max(0) as u64)
     }
 
     fn do_offsets_expire(&self) -> bool {
@@ -109,9 +120,9 @@ impl Coordination<'_> {
         }));
         idle.sort_by_key(|(since, _, group)| (!group.offsets.is_empty(), *since));
 
-        let bytes_max = self.offsets_bytes_max();
+        let bytes_max = bytes_crowded(&log.memory, log.state_room().max(BudgetUser::Offsets));
         let mut count = store.len();
-        let mut bytes: usize = store.groups().map(|(id, group)| group.bytes(id)).sum();
+        let mut bytes = store.bytes();
         let is_crowded = count >= GROUPS_CROWDED;
         let count_kept = if is_crowded { GROUPS_KEPT } else { count };
         let bytes_kept = if bytes > bytes_max { bytes_max / 10 * 9 } else { bytes };
@@ -137,12 +148,10 @@ impl Coordination<'_> {
         // The groups that were used last are the likeliest to be missed.
         losers.reverse();
         let lines = losers.chunks(NAMES_PER_LINE).map(|some| told(raft_group, some, &why));
-        let lines = lines.chain((count >= GROUPS_CROWDED).then(|| warning(raft_group, count)));
         self.outputs.extend(lines.map(|line| Output::Log { level: LogLevel::Warn, line }));
         self.with(raft_group, |coordinator, context| {
             records.into_iter().for_each(|record| _ = coordinator.expire_offsets(record));
-            coordinator.is_too_large = false;
-            if count >= GROUPS_CROWDED {
+            if count >= GROUPS_CROWDED || bytes > bytes_max {
                 coordinator.evicts_from = context.now.time + SEARCH_PAUSE;
             }
         });
@@ -162,13 +171,5 @@ fn told(raft_group: RaftGroupId, deleted: &[Evicted<'_>], why: &str) -> String {
         "Raft group {raft_group}: the longest idle consumer groups are deleted with their offsets, \
          because {why}: {names}. Each was idle for {hours} h or more. Delete groups that aren't \
          needed, or set offsets.retention.minutes"
-    )
-}
-
-fn warning(raft_group: RaftGroupId, count: usize) -> String {
-    format!(
-        "Raft group {raft_group} has {count} consumer groups that were used within a week, and \
-         refuses new ones at {CONSUMER_GROUPS_MAX}: delete groups that aren't needed with 'hutong \
-         group delete', or set offsets.retention.minutes"
     )
 }

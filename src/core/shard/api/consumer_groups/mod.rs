@@ -38,7 +38,9 @@ use crate::shard::boundary::request_ids::RequestContext;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::cluster::view::ClusterView;
+use crate::shard::log::Log;
 use crate::shard::log::read_barrier::ReadBarrier;
+use crate::shard::log::state_budget::BudgetUser;
 use crate::shard::peers::Peers;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
@@ -46,7 +48,7 @@ use hutong_protocol::kafka::authorized_operations::{GROUP_OPERATIONS, told_if};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
 use hutong_protocol::limits::{
-    CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MemorySizes, RETENTION_INTERVAL,
+    CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, RETENTION_INTERVAL,
 };
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Now, Time};
@@ -233,14 +235,15 @@ impl Coordination<'_> {
         decide: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>) -> T,
     ) -> T {
         let config = &self.catalog.broker_config().consumer_groups;
-        let settings =
-            group_settings(config, self.config.initial_rebalance_delay_ms, &self.config.memory);
         let modern = modern_settings(config);
         let topics = &KnownTopics { catalog: self.catalog, rights: self.rights };
         let env = Env { now: self.now.time, topics, settings: &modern };
         let log = &mut self.groups.get_mut(raft_group).expect("route has found it").log;
+        let settings = group_settings(config, self.config.initial_rebalance_delay_ms, log);
         let coordinator = log.leaders.consumer_groups.leader.as_mut().expect("route has found it");
         let store = &log.stores.consumer_groups;
+        coordinator.is_too_large =
+            store.bytes() > eviction::bytes_crowded(&log.memory, settings.stored_bytes_max);
         let held_bytes = coordinator.held_bytes();
         let context = Context { now: self.now, settings: &settings, store, held_bytes };
         let decided = decide(coordinator, context, &env);
@@ -298,8 +301,9 @@ impl Coordination<'_> {
         let work = self.groups.coordinators().filter_map(|(group, coordinator)| {
             let is_new = !coordinator.has_found_topics;
             let is_crowded = group.log.stores.consumer_groups.len() >= eviction::GROUPS_CROWDED;
-            let has_work =
-                (is_new || is_crowded || coordinator.is_too_large) && !group.log.refuses_records(0);
+            let may_evict = (is_crowded || coordinator.is_too_large)
+                && coordinator.evicts_from <= self.now.time;
+            let has_work = (is_new || may_evict) && !group.log.refuses_records(0);
             has_work.then_some((group.log.id, is_new))
         });
         for (raft_group, is_new) in Vec::from_iter(work) {
@@ -401,11 +405,8 @@ fn group_of(groups: &RaftGroups, raft_group: RaftGroupId) -> &RaftGroup {
     groups.get(raft_group).expect("coordinators go with their groups")
 }
 
-fn group_settings(
-    config: &ConsumerGroupConfig,
-    delay_ms: u32,
-    memory: &MemorySizes,
-) -> GroupSettings {
+fn group_settings(config: &ConsumerGroupConfig, delay_ms: u32, log: &Log) -> GroupSettings {
+    let room = log.state_room();
     GroupSettings {
         initial_rebalance_delay: millis(
             config.initial_rebalance_delay_ms.unwrap_or(delay_ms.into()),
@@ -415,8 +416,9 @@ fn group_settings(
         members_max: usize::try_from(config.members_max)
             .unwrap_or(0)
             .min(CONSUMER_GROUP_MEMBERS_MAX),
-        held_bytes_max: memory.consumer_groups,
-        staged_bytes_max: memory.staged_offsets,
+        held_bytes_max: room.max(BudgetUser::Members).min(log.memory.consumer_groups),
+        staged_bytes_max: room.max(BudgetUser::StagedOffsets).min(log.memory.staged_offsets),
+        stored_bytes_max: room.max(BudgetUser::Offsets),
     }
 }
 

@@ -48,6 +48,7 @@ impl Coordination<'_> {
         let allowed = self.rights.group(&request.group_id);
         let is_copy = request.unknown_tagged_fields.contains_key(&MIRROR_TAG);
         let admitted = allowed.and_then(|()| self.may_commit(request_context.version(), request));
+        let log = admitted.ok().map(|raft_group| &group_of(self.groups, raft_group).log);
         let mut offsets = Vec::new();
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
@@ -64,6 +65,13 @@ impl Coordination<'_> {
                         }) =>
                     {
                         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                    }
+                    (Ok(key), Ok(offset))
+                        if log.is_some_and(|log| {
+                            !log.has_room_for(&request.group_id, key, &offset)
+                        }) =>
+                    {
+                        ErrorCode::POLICY_VIOLATION
                     }
                     (Ok(key), Ok(offset)) => {
                         let copied = is_copy.then_some(offset.offset);

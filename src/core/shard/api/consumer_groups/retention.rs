@@ -31,8 +31,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 pub(super) struct ExpiryCursor {
     raft_group: RaftGroupId,
     id: String,
-    /// How much memory those consumer groups of the Raft group take that were checked already.
-    bytes: usize,
 }
 
 /// The changes that a check for expired offsets has to make to one consumer group.
@@ -56,8 +54,7 @@ impl ConsumerGroups {
     /// Begins a check for expired offsets. `apply_offset_retention` does it in time slices.
     pub(crate) fn begin_retention(&mut self, now: Time) {
         self.next_retention = now + CHECK_INTERVAL;
-        self.retention =
-            Some(ExpiryCursor { raft_group: RaftGroupId(0), id: String::new(), bytes: 0 });
+        self.retention = Some(ExpiryCursor { raft_group: RaftGroupId(0), id: String::new() });
     }
 }
 
@@ -83,25 +80,21 @@ impl Coordination<'_> {
             {
                 continue;
             }
-            let (first, mut bytes) =
-                if log.id == from.raft_group { (from.id.as_str(), from.bytes) } else { ("", 0) };
+            let first = if log.id == from.raft_group { from.id.as_str() } else { "" };
             let mut found = Vec::new();
             for (id, stored) in log.stores.consumer_groups.groups_from(first) {
                 if items == 0 {
                     let id = id.to_owned();
-                    self.state.retention = Some(ExpiryCursor { raft_group: log.id, id, bytes });
+                    self.state.retention = Some(ExpiryCursor { raft_group: log.id, id });
                     break;
                 }
                 items = items.saturating_sub(stored.items());
-                bytes += stored.bytes(id);
                 found.extend(self.outdated(coordinator, id, stored));
             }
-            let is_too_large = self.state.retention.is_none() && bytes > self.offsets_bytes_max();
-            checked.push((log.id, found, is_too_large));
+            checked.push((log.id, found));
         }
-        for (raft_group, found, is_too_large) in checked {
+        for (raft_group, found) in checked {
             self.with(raft_group, |coordinator, _| {
-                coordinator.is_too_large = is_too_large;
                 for Outdated { id, expiry, ended, begun } in found {
                     coordinator.begin_topics(&id, begun);
                     if expiry.is_some_and(|record| coordinator.expire_offsets(record)) {

@@ -11,7 +11,7 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::offsets::checked_metadata;
-use super::{Coordination, Reply, code_of};
+use super::{Coordination, Reply, code_of, group_of};
 use crate::coordinator::classic::MemberRef;
 use crate::coordinator::modern::TopicPartition;
 use crate::coordinator::{CommittedOffset, Record};
@@ -119,6 +119,10 @@ impl Coordination<'_> {
                         // With this code, clients abort the transaction. They would repeat the
                         // request for ever if its topic were called unknown.
                         return Err(ErrorCode::ILLEGAL_GENERATION);
+                    }
+                    let log = &group_of(self.groups, raft_group).log;
+                    if !log.has_room_for(&request.group_id, key, &offset) {
+                        return Err(ErrorCode::POLICY_VIOLATION);
                     }
                     offsets.push((key, offset));
                     Ok(())

@@ -11,7 +11,6 @@ use crate::partition::Partition;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::{Log, moves};
 use crate::transactions::Opened;
-use hutong_protocol::limits::QUEUES_MAX;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::moves::Cancellation;
 use hutong_protocol::model::position::Offset;
@@ -143,7 +142,9 @@ fn follows(
     }
     let others = log.stores.queues.iter().len() - log.stores.queues.ids_of(copy.key).count();
     match queues.iter().len() {
-        count @ 1.. if others + count > QUEUES_MAX => Err(Cancellation::TooManyQueues),
+        count @ 1.. if others + count > log.queue_bounds().queues => {
+            Err(Cancellation::TooManyQueues)
+        }
         // An open transaction whose first records were deleted doesn't appear in the copy. The
         // snapshot is then not taken, and the move waits until that transaction ends.
         _ => Ok((open.len() == state_snapshot.open.len()).then_some(state_snapshot.open)),

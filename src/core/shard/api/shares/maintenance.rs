@@ -10,7 +10,7 @@ use super::opened::Opened;
 use super::spot::{Spot, Start};
 use crate::queues::QueueId;
 use crate::shard::boundary::log_limiter::LogLimiter;
-use hutong_protocol::limits::{QUEUES_MAX, SLICE_ITEMS};
+use hutong_protocol::limits::SLICE_ITEMS;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::time::Time;
 
@@ -116,10 +116,14 @@ impl Sharing<'_> {
             self.expect_letters(spot);
             return true;
         }
-        self.warn(spot, &format!(
-            "gets no records, because Raft group {} has {QUEUES_MAX} queues: delete share groups \
-             that aren't used", spot.place.group
-        ));
+        self.warn(
+            spot,
+            &format!(
+                "gets no records, because Raft group {} has no room for more queues: delete share \
+             groups that aren't used",
+                spot.place.group
+            ),
+        );
         false
     }
 
@@ -181,7 +185,7 @@ impl Sharing<'_> {
     }
 
     /// Begins the queues whose start doesn't depend on the time of their first fetch, so that the
-    /// metrics count their records before any consumer comes. This only fills half of `QUEUES_MAX`,
+    /// metrics count their records before any consumer comes. This only fills half of the room,
     /// and leaves the rest to queues that consumers ask for.
     fn begin_unasked(&mut self, raft_group: RaftGroupId, slots: Range<usize>) {
         let catalog = self.catalog;
@@ -202,7 +206,7 @@ impl Sharing<'_> {
             Start::At(offset) => Some((spot, offset)),
             _ => None,
         });
-        let room = (QUEUES_MAX / 2).saturating_sub(log.stores.queues.iter().len());
+        let room = (log.queue_bounds().queues / 2).saturating_sub(log.stores.queues.iter().len());
         for (spot, offset) in Vec::from_iter(starts.take(room.min(BEGINNINGS_MAX))) {
             self.begin(&spot, offset);
             self.state.survey.add(spot.id);

@@ -240,7 +240,7 @@ impl Sharing<'_> {
         change: ShareChange,
     ) -> Result<(), (ErrorCode, String)> {
         let command = Command::ChangeShareGroup { id: id.to_owned(), change };
-        if let Err(why) = self.catalog.check(&command) {
+        if let Err(why) = self.cluster.admit(self.catalog, &command, &mut 0) {
             let leader = self.leader(self.catalog.coordinator_of(id)).expect("it was routed");
             leader.members.leave(id, member);
             return Err((error_code(&why), why.to_string()));

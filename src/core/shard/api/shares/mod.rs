@@ -124,6 +124,11 @@ impl Shares {
         }
     }
 
+    /// How many share sessions the shard has.
+    pub(crate) fn session_count(&self) -> usize {
+        self.sessions.count()
+    }
+
     /// Notes that a connection has closed. That ends the sessions that it has opened.
     pub(crate) fn on_connection_closed(&mut self, connection: ConnectionId) {
         if self.sessions.of_connection(connection).is_some() {
@@ -171,13 +176,12 @@ impl<'a> Sharing<'a> {
     pub(crate) fn follow_leadership(&mut self) {
         self.state.is_used = true;
         let since = CoordinatorStart { time: self.now.time, catalog_version: self.catalog.version };
-        let bounds = self.config.memory.queues;
         let mut gone: Vec<_> =
             self.state.led.extract_if(.., |id| self.groups.get(*id).is_none()).collect();
         self.state.led.clear();
         for log in self.groups.iter_mut().map(|group| &mut group.log) {
             if log.lead(|log, _| {
-                QueueLeader::recover(&log.stores.queues, Members::new(since), bounds)
+                QueueLeader::recover(&log.stores.queues, Members::new(since), log.queue_bounds())
             }) {
                 gone.push(log.id);
             }

@@ -184,10 +184,8 @@ impl Transacting<'_> {
         let coordinator = self.catalog.coordinator_of(id);
         for (group, parts) in parts {
             let enrolment = Enrolment { id, producer, protocol, parts };
-            let aborted_max = self.config.memory.aborted_transactions;
             let has_room = self.groups.get_mut(*group).is_some_and(|group| {
-                !group.log.refuses_records(0)
-                    && !group.log.has_too_many_aborted(aborted_max, now.time)
+                !group.log.refuses_records(0) && !group.log.has_too_many_aborted(now.time)
             });
             if let Some(leader) = self.leader(*group)
                 && has_room

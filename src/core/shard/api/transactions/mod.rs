@@ -95,7 +95,9 @@ impl Transacting<'_> {
             is_disk_full: group.log.refuses_records(0),
             is_given_up: &|group| self.catalog.layout().is_given_up(group),
         };
+        let bounds = group.log.transaction_bounds();
         if let Some(leader) = &mut group.log.leaders.transactions.leader {
+            leader.bounds = bounds;
             decide(leader, &mut context);
         }
     }

@@ -1,7 +1,9 @@
 //! Which nodes lead which groups, and their addresses. Each shard of each node is a Kafka broker.
 //!
 //! - `brokers`: the brokers and their addresses, as reported to clients
+//! - `budgets`: the nodes' memory for replicated state
 //! - `catalogs`: which changes of the catalog the other nodes are known to have
+//! - `limit_warnings`: the limits that are nearly reached
 //! - `members`: the actual members of each group, which may differ from the layout
 //! - `replicas`: the replicas of a group as reported to clients, and which are in sync
 
@@ -18,9 +20,12 @@ use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
+use limit_warnings::LimitWarnings;
 
 mod brokers;
+mod budgets;
 mod catalogs;
+mod limit_warnings;
 pub(super) mod members;
 pub(crate) mod replicas;
 
@@ -58,6 +63,9 @@ pub struct ClusterView {
     /// The members of each group, as its leader has last told them.
     told_members: BTreeMap<RaftGroupId, MembersTold>,
     pub overview: Overview,
+    /// This node's memory for replicated state.
+    state_budget: usize,
+    pub(crate) limit_warnings: LimitWarnings,
     /// What is known of the other nodes' catalogs.
     catalogs: BTreeMap<NodeId, NodeCatalog>,
     /// Groups that this node led until recently, and whose new leader isn't known yet.
@@ -104,6 +112,8 @@ impl ClusterView {
             once_in_sync: BTreeMap::new(),
             told_members: BTreeMap::new(),
             overview: Overview::default(),
+            state_budget: config.memory.state,
+            limit_warnings: LimitWarnings::default(),
             catalogs: BTreeMap::new(),
             has_transactions: false,
             has_leavers: false,

@@ -55,6 +55,10 @@ pub struct Workspace {
     edges: Vec<Edge>,
     /// The encoded arrival marks for the late records of this entry.
     arrival_times: Vec<u8>,
+    /// The index of this entry.
+    index: LogIndex,
+    /// How many of this entry's batches are the first of their producers in a partition.
+    new_producers: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -214,7 +218,9 @@ fn append_entry(
         let epochs = own::Epochs { catalog, term: plan.term };
         own::place_all(&control, &log.partitions, workspace, epochs, plan.now);
     }
+    workspace.index = plan.index;
     decide(log, workspace, gaps, count, catalog, plan.now);
+    log.partitions.producers_at_most += std::mem::take(&mut workspace.new_producers);
     if !workspace.arrival_times.is_empty() {
         arrival_times::add(workspace, &mut control, &mut commands);
     }
@@ -308,7 +314,8 @@ fn place(
     let max_timestamp = if undated { now.wallclock.0 } else { header.max_timestamp };
     let last_offset = Offset(base_offset.0 + i64::from(header.record_count) - 1);
     if let Some(sequence) = &sequence {
-        partition.remember(sequence, base_offset);
+        let is_new = partition.remember(sequence, base_offset, workspace.index);
+        workspace.new_producers += usize::from(is_new);
     }
     if *slot == NONE {
         *slot = workspace.runs.len() as u32;

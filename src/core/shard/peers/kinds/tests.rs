@@ -52,6 +52,7 @@ fn about_nodes() -> Vec<Example> {
         reports: vec![GroupReport { group: GROUP, end: Position(0x4000), bytes: 5 }],
         partitions: vec![PartitionLoad { key: PartitionKey(2), share_ppm: 3, bytes: 4 }],
         space: Some(DiskSpace { total: 9, free: 8 }),
+        state_budget: None,
     };
     vec![
         (

@@ -40,6 +40,8 @@ pub struct Gossip {
     pub partitions: Vec<PartitionLoad>,
     /// The size of the node's disk, if it is known.
     pub space: Option<DiskSpace>,
+    /// The node's memory for replicated state. Release 0.6.0 neither sends nor forwards it.
+    pub state_budget: Option<usize>,
 }
 
 impl Gossip {
@@ -77,6 +79,7 @@ impl Gossip {
         }
         let DiskSpace { total, free } = self.space.unwrap_or(DiskSpace { total: 0, free: 0 });
         out.extend([total, free].map(u64::to_le_bytes).as_flattened());
+        out.extend(self.state_budget.iter().flat_map(|bytes| (*bytes as u64).to_le_bytes()));
     }
 
     pub(crate) fn decode(reader: &mut PeerFields<'_>) -> Result<Gossip, NotUnderstood> {
@@ -95,6 +98,7 @@ impl Gossip {
             partitions: (0..reader.u16()?).map(|_| load(reader)).collect::<Result<_, _>>()?,
             space: Some(DiskSpace { total: reader.u64()?, free: reader.u64()? })
                 .filter(|space| space.total > 0),
+            state_budget: reader.u64().ok().map(|bytes| bytes as usize),
         };
         let is_valid = (1..=SHARDS_MAX).contains(&gossip.shards)
             && gossip.rack.len() <= RACK_BYTES_MAX

@@ -55,6 +55,8 @@ pub struct ShardStats {
     pub bucket_problems: u64,
     /// The last moves that this node has decided, the oldest first.
     pub balancer_moves: Vec<BalancerMove>,
+    /// A warning for each limit that is nearly reached.
+    pub near_limits: Vec<String>,
 }
 
 impl ShardStats {
@@ -69,6 +71,7 @@ impl ShardStats {
         stages: [[0; BUCKETS]; STAGES.len()],
         bucket_problems: 0,
         balancer_moves: Vec::new(),
+        near_limits: Vec::new(),
     };
 
     /// The index of the histogram bucket for a duration.
@@ -91,6 +94,7 @@ impl ShardStats {
         }
         self.bucket_problems = self.bucket_problems.saturating_add(other.bucket_problems);
         self.balancer_moves.append(&mut other.balancer_moves);
+        self.near_limits.append(&mut other.near_limits);
     }
 
     /// Encodes the numbers for another node.
@@ -103,6 +107,8 @@ impl ShardStats {
             [what, way, why].into_iter().for_each(|text| put_text(text, &mut out));
         }
         out.extend(self.balancer_moves.iter().map(|moved| u8::from(moved.is_partition)));
+        out.push(self.near_limits.len() as u8);
+        self.near_limits.iter().for_each(|warning| put_text(warning, &mut out));
         out
     }
 
@@ -128,9 +134,12 @@ impl ShardStats {
                 why: reader.text()?,
             });
         }
-        // Release 0.6.0 doesn't send these flags.
-        for (moved, flag) in stats.balancer_moves.iter_mut().zip(reader.rest) {
-            moved.is_partition = *flag != 0;
+        // Release 0.6.0 sends nothing more.
+        for moved in &mut stats.balancer_moves {
+            moved.is_partition = reader.u8().map_or(moved.is_partition, |flag| flag != 0);
+        }
+        for _ in 0..reader.u8().unwrap_or(0) {
+            stats.near_limits.push(reader.text()?);
         }
         Ok(stats)
     }
@@ -178,9 +187,13 @@ mod tests {
         let [what, way, why] = ["leader", "away", "load"].map(String::from);
         let moved = BalancerMove { at: Wallclock(7), what, is_partition: true, way, why };
         let stats = ShardStats { bucket_problems: 2, balancer_moves: vec![moved], ..stats };
+        // Release 0.6.0 ends before the move's flag and the number of warnings.
+        let older_end = stats.clone().encode().len() - 2;
+        let stats = ShardStats { near_limits: vec!["nearly full".to_owned()], ..stats };
         let bytes = stats.clone().encode();
         assert_eq!(ShardStats::decode(&bytes), Ok(stats));
-        for len in 0..bytes.len() - 1 {
+        assert!(ShardStats::decode(&bytes[..older_end]).is_ok());
+        for len in (0..older_end).chain(older_end + 2..bytes.len()) {
             assert_eq!(ShardStats::decode(&bytes[..len]), Err(NotUnderstood), "{len}");
         }
     }

@@ -43,7 +43,7 @@ function ofLeaderless({ leaderless, journals, stopped, down }) {
 
 /** The warnings about nodes. `before`, the previous answer, is used to hide brief elections. */
 function ofNodes(answer, before) {
-  const { node, nodes, down, full, bucket, leaderless, filling, behind, racks } = answer;
+  const { node, nodes, down, full, bucket, limits, leaderless, filling, behind, racks } = answer;
   const isLost = 2 * down.length >= nodes;
   const isStopped = leaderless > 0 && (isLost || before?.leaderless > 0);
   return [
@@ -62,6 +62,7 @@ function ofNodes(answer, before) {
       ),
     bucket.length > 0 &&
       line("warn", `${named(bucket)} in trouble with the bucket: hutong cluster status says why.`),
+    ...limits.map((warning) => line("warn", `A limit is near: ${visible(warning)}.`)),
     racks && line("warn", `Mind the racks: ${visible(racks)}.`),
     ...Object.entries(filling).map(([node, [bytes, all]]) => {
       const far = all ? `: ${size(bytes)} of ${size(all)}` : "";
