@@ -9,6 +9,7 @@ use super::coordinator::retry_while;
 use crate::cluster::Cluster;
 use crate::connection::in_words;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::idle_groups;
 
 /// The first version of ListGroups in which groups can be filtered by their state.
 const STATES_FROM: i16 = 4;
@@ -20,6 +21,8 @@ const TYPES_FROM: i16 = 5;
 pub struct Filter<'a> {
     pub states: &'a [String],
     pub kinds: &'a [String],
+    /// Whether the brokers should tell for how long each group has been idle.
+    pub with_idle_times: bool,
 }
 
 /// The groups that pass the filter, each with the id of its coordinator.
@@ -45,6 +48,9 @@ pub fn groups_of_all(
                 bail!("broker {broker} is too old to tell consumer groups by their protocols");
             }
             request.types_filter = texts(filter.kinds);
+        }
+        if filter.with_idle_times {
+            idle_groups::ask(&mut request);
         }
         // The broker may just have become the coordinator of some groups, and still be loading
         // them.
