@@ -55,6 +55,7 @@ mod kills;
 mod logins;
 mod lost_files;
 mod membership;
+mod memory_limit;
 mod metrics;
 mod page;
 mod peer_tls;
