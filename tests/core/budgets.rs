@@ -10,7 +10,7 @@ use hutong_protocol::kafka::node_health::NodeHealth;
 use hutong_protocol::kafka::record_batch::BatchProducer;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::{commit, committed, create_topics, delete_groups, subscribe};
-use hutong_testkit::shares::{Worker, beat};
+use hutong_testkit::shares::{Worker, alter_start, beat};
 use hutong_testkit::transactions::{Producer, Protocol};
 use hutong_testkit::{Cluster, Node, Outcome};
 
@@ -182,6 +182,21 @@ fn topics_that_the_smallest_node_has_no_memory_for_are_refused_also_in_one_reque
     assert!(warnings(cluster, 0)[0].starts_with("topics, partitions, share groups and ACLs take"));
     cluster.purge_topic(0, "a");
     assert_eq!(cluster.call(0, 7, &on_all_nodes(&["c"])).topics[0].error_code, 0);
+}
+
+#[test]
+fn a_share_group_without_room_is_refused_by_each_request_that_makes_one() {
+    let cluster = &mut small_node();
+    let alter = |cluster: &mut Cluster, group: &str| {
+        ErrorCode(cluster.ask_coordinator(group, &alter_start(group, ("t", 0), 0)).error_code)
+    };
+    let mut codes = (0..100).map(|number| alter(cluster, &format!("g{number}")));
+    let made = codes.position(|code| code == ErrorCode::POLICY_VIOLATION).expect("one is refused");
+    assert!((40..50).contains(&made), "{made}");
+    let joined = cluster.ask_coordinator("new", &beat("new", "member", 0, &["t"]));
+    assert_eq!(ErrorCode(joined.error_code), ErrorCode::POLICY_VIOLATION);
+    assert!(cluster.catalog().share_groups().get(&format!("g{made}")).is_none());
+    assert_eq!(alter(cluster, "g0"), ErrorCode::NONE);
 }
 
 #[test]

@@ -36,9 +36,10 @@ impl Catalog {
             Command::CreatePartitions { id, total, .. } => {
                 Some(*total as usize - self.topic_by_id(id)?.partitions.len())
             }
-            Command::ChangeShareGroup { id, change: ShareChange::Subscribe(_) } => {
-                self.share_groups.get(id).is_none().then_some(0)
-            }
+            Command::ChangeShareGroup {
+                id,
+                change: ShareChange::Subscribe(_) | ShareChange::AlterOffsets(_),
+            } => self.share_groups.get(id).is_none().then_some(0),
             _ => None,
         }
     }
