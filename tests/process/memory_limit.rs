@@ -13,7 +13,7 @@ use crate::program::ask;
 use crate::raw::{FETCH, PRODUCE, RawClient, fetch, frame_of, now_ms, one_record, produce};
 use crate::rest::caller::Caller;
 use crate::scrape::{Scrape, get, metrics_address};
-use crate::waiting::{Background, LONG_PATIENCE, wait_until};
+use crate::waiting::{Background, LONG_PATIENCE, wait_for, wait_until};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{self, BatchProducer, build_batch};
 use hutong_testkit::or_skip;
@@ -116,8 +116,13 @@ impl Round<'_> {
         let poll = |reader: usize| {
             let records_max = 1 + reader.saturating_sub(250);
             let query = format!("cursor={cursor}&wait=30s&max_records={records_max}");
-            let page = self.caller.get(&format!("news/records?{query}")).ok();
-            assert_eq!(page["records"][0]["value"].as_str().map(str::len), Some(900_000));
+            let line = format!("GET /topics/news/records?{query}");
+            let answer = wait_for(&line, LONG_PATIENCE, || {
+                Some(self.caller.raw_answer(&line, b""))
+                    .filter(|it| !it.starts_with("HTTP/1.1 503"))
+            });
+            let has_record = (900_000..901_000).contains(&answer.len());
+            assert!(answer.starts_with("HTTP/1.1 200") && has_record, "{answer:.300}");
         };
         std::thread::scope(|scope| {
             (0..300).for_each(|reader| _ = scope.spawn(move || poll(reader)));

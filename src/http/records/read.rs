@@ -4,7 +4,7 @@
 //! than the read has lasted, so few requests to leaders are ever left over. Readers with one login
 //! that wait at the same offsets share their rounds, and so the bytes of their response.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
@@ -80,7 +80,7 @@ pub struct Reads {
     places: Semaphore,
     places_max: usize,
     pool: ReadPool,
-    /// The rounds that wait for records, and that other readers may join.
+    /// The rounds that wait for records or for memory, and that other readers may join.
     waiting: RefCell<HashMap<RoundKey, Weak<SharedRound>>>,
 }
 
@@ -93,11 +93,14 @@ struct RoundKey {
     /// Without its turn, which only changes the order of the partitions.
     cursor: Cursor,
     size: PageSize,
+    waits_for_records: bool,
 }
 
-/// A round that waits. If the reader that runs it goes, another one begins it anew.
+/// A round that several readers may share. If the one that runs it goes, another begins it anew.
 struct SharedRound {
     ends: Instant,
+    /// Whether further readers may join.
+    is_open: Cell<bool>,
     end: OnceCell<RoundEnd>,
 }
 
@@ -130,10 +133,7 @@ impl Reads {
         let mut failing_since = None;
         loop {
             let end = match idle.take() {
-                None => {
-                    let wait = asked.wait.saturating_sub(began.elapsed());
-                    read.round(Duration::ZERO, self.pool.reserve(room_bytes, wait).await?).await
-                }
+                None => self.fetch_together(&read, room_bytes, began + asked.wait).await,
                 Some((empty, wait)) => {
                     let stops = async {
                         call.stopping().await;
@@ -178,6 +178,26 @@ impl Reads {
         Refusal::new(429, why)
     }
 
+    /// Runs a round that doesn't wait for records, or joins an equal one that still waits for its
+    /// memory. A round that has begun could lack a record that the caller has just written.
+    async fn fetch_together(
+        &self,
+        read: &RunningRead<'_>,
+        room_bytes: usize,
+        deadline: Instant,
+    ) -> RoundEnd {
+        let deadline = deadline.max(Instant::now() + REST_READ_TIMEOUT);
+        let round = self.round_for(read, false, deadline, deadline);
+        let run = async || match self.pool.reserve(room_bytes, round.ends).await {
+            Ok(room) => {
+                round.is_open.set(false);
+                read.round(Duration::ZERO, room).await
+            }
+            Err(refusal) => RoundEnd::Failed(refusal),
+        };
+        round.end.get_or_init(run).await.clone()
+    }
+
     /// Joins an equal round that ends before `deadline`, or else runs one that waits for `wait`.
     async fn wait_together(
         &self,
@@ -185,32 +205,39 @@ impl Reads {
         wait: Duration,
         deadline: Instant,
     ) -> RoundEnd {
-        let key = RoundKey {
-            caller: Rc::as_ptr(read.topics),
-            name: read.name.to_owned(),
-            cursor: Cursor { turn: 0, ..read.cursor.clone() },
-            size: read.size,
-        };
-        let round = self.round_for(key, Instant::now() + wait, deadline);
+        let round = self.round_for(read, true, Instant::now() + wait, deadline);
         // Most rounds that wait find little or nothing, so they begin without memory.
-        let run = async || match self.pool.reserve(0, Duration::ZERO).await {
+        let run = async || match self.pool.reserve(0, round.ends + REST_READ_TIMEOUT).await {
             Ok(room) => read.round(round.ends.duration_since(Instant::now()), room).await,
             Err(refusal) => RoundEnd::Failed(refusal),
         };
         round.end.get_or_init(run).await.clone()
     }
 
-    fn round_for(&self, key: RoundKey, ends: Instant, deadline: Instant) -> Rc<SharedRound> {
+    fn round_for(
+        &self,
+        read: &RunningRead<'_>,
+        waits_for_records: bool,
+        ends: Instant,
+        deadline: Instant,
+    ) -> Rc<SharedRound> {
+        let key = RoundKey {
+            caller: Rc::as_ptr(read.topics),
+            name: read.name.to_owned(),
+            cursor: Cursor { turn: 0, ..read.cursor.clone() },
+            size: read.size,
+            waits_for_records,
+        };
         let mut waiting = self.waiting.borrow_mut();
         let running = waiting.get(&key).and_then(Weak::upgrade);
-        let running = running.filter(|round| !round.end.initialized());
+        let running = running.filter(|round| round.is_open.get() && !round.end.initialized());
         if let Some(round) = running.as_ref().filter(|round| round.ends <= deadline) {
             return round.clone();
         }
         if waiting.len() >= 2 * REST_READS_MAX {
             waiting.retain(|_, round| round.strong_count() > 0);
         }
-        let round = Rc::new(SharedRound { ends, end: OnceCell::new() });
+        let round = Rc::new(SharedRound { ends, is_open: Cell::new(true), end: OnceCell::new() });
         waiting.insert(key, Rc::downgrade(&round));
         round
     }

@@ -6,13 +6,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
-use super::limits::REST_READ_TIMEOUT;
 use hutong_node::http::Refusal;
 
 /// The first bytes of each round aren't counted, so large responses never keep small ones out.
@@ -51,12 +49,11 @@ impl ReadPool {
         ReadPool { free: Arc::new(Semaphore::new(bytes)), bytes }
     }
 
-    /// Waits until a round can begin with this much memory, for as long as its caller would `wait`
-    /// for records. A caller that tried again would lose its place in the queue.
-    pub async fn reserve(&self, bytes: usize, wait: Duration) -> Result<RoundRoom, Refusal> {
+    /// Waits until a round can begin with this much memory, or until the `deadline`.
+    pub async fn reserve(&self, bytes: usize, deadline: Instant) -> Result<RoundRoom, Refusal> {
         let taken = self.free.clone().acquire_many_owned(self.counted(bytes));
         let why = "the node holds too many large responses at once: try again";
-        let taken = timeout(wait.max(REST_READ_TIMEOUT), taken).await.ok().and_then(Result::ok);
+        let taken = timeout_at(deadline, taken).await.ok().and_then(Result::ok);
         let held = RefCell::new(Some(taken.ok_or_else(|| Refusal::new(503, why))?));
         Ok(RoundRoom { pool: self.clone(), held, wanted: Cell::new(0), is_short: Cell::new(false) })
     }

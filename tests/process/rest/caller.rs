@@ -79,6 +79,11 @@ impl Caller {
 
     /// Sends a request once, on a new connection.
     pub fn try_send(&self, line: &str, body: &[u8]) -> Reply {
+        reply_to(line, &self.raw_answer(line, body))
+    }
+
+    /// Like [`Caller::try_send`], but the answer isn't parsed, which is slow for large ones.
+    pub fn raw_answer(&self, line: &str, body: &[u8]) -> String {
         // A caller that closed its side of the connection would end its long poll.
         let mut stream = TcpStream::connect(&self.address).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -86,7 +91,7 @@ impl Caller {
         let _ = stream.write_all(&self.with("Connection: close").request(line, body));
         let mut answer = String::new();
         let _ = stream.read_to_string(&mut answer);
-        reply_to(line, &answer)
+        answer
     }
 
     /// Sends a request again as long as the answer is that nothing was done.
