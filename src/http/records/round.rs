@@ -36,7 +36,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 const FETCH_VERSION: i16 = 13;
 /// The least that is fetched from a leader, and how much is fetched for each record that is wanted.
 const FETCH_BYTES_MIN: usize = 16 << 10;
-/// What a response has before its first record.
+/// The JSON before the first record of a response.
 const RESPONSE_START: &str = r#"{"records":["#;
 
 /// The sizes at which a response ends.

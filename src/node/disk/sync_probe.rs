@@ -32,7 +32,7 @@ struct ProbeRound {
     fdatasync: Duration,
 }
 
-/// What to do about a disk on which direct writes fail.
+/// The advice for a disk on which direct writes fail.
 pub const BLOCKS_ADVICE: &str = "Hutong writes past the page cache in units of 4096 bytes: use \
                                  ext4 or XFS on a disk whose blocks are not larger";
 

@@ -18,7 +18,7 @@ const DELETE_TOPICS: &str = "new topics and partitions are refused: delete unuse
 const REMOVE_ACLS: &str = "new ACLs are refused: remove some, or use prefixes";
 const DELETE_SUBJECTS: &str = "new schemas are refused: delete unused subjects with permanent=true";
 
-/// What the amounts of a limit count.
+/// The unit of a limit's amounts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LimitUnit {
     Items,
